@@ -1,7 +1,7 @@
 """The timeline of a trial. A line is `UNIX_MILLIS KIND SUBJECT [DETAIL...]`, where the last three are one of:
 
 started INSTANCE
-stopped INSTANCE                      shut down or killed, but not paused
+stopped INSTANCE                      shut down, killed or failing, but not paused
 resolved INSTANCE ADDRESS...          the order in which the client tries nodes when it next needs one
 cached CALLER INSTANCE...             the services that are now UP in the caller's Eureka client
 succeeded CALLER APPLICATION          the time is that of the call's start

@@ -98,6 +98,13 @@ class Fleet:
                 self._log.record_stop(service.id)
         await host.kill_processes()
 
+    def fail_requests(self, host: Host) -> None:
+        """Makes the host's services respond with 500 to everything, while they keep renewing."""
+        for service in self.services:
+            if service.host is host:
+                self._send(host, f"fail {service.id}")
+                self._log.record_stop(service.id)
+
     async def _replace(self, service: Instance) -> None:
         await self.start_services(service.host, [service.application])
         self._send(service.host, f"stop {service.id}")

@@ -137,6 +137,21 @@ class Crash(Scenario):
         await sleep(RECOVERY_SECS)
 
 
+class FailingRequests(Scenario):
+    """The services ask for HTTP probes, which Eureka ignores."""
+
+    name = "failing-requests"
+
+    async def deploy(self) -> None:
+        self.fleet.properties.append("eureka.instance.metadata-map.probe=http")
+        await self.fleet.start_services(self.caller_host, APPLICATIONS * 2)
+        await self.fleet.start_staggered_services(self.spare_host, APPLICATIONS)
+
+    async def run(self) -> None:
+        self.fleet.fail_requests(self.spare_host)
+        await sleep(RECOVERY_SECS)
+
+
 class MajorityCrash(Scenario):
     name = "majority-crash"
 
@@ -267,6 +282,7 @@ SCENARIOS: list[type[Scenario]] = [
     FrozenNode,
     Pause,
     Crash,
+    FailingRequests,
     MajorityPowerLoss,
     RegistryPowerLoss,
     QuorumLoss,

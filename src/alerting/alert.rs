@@ -68,6 +68,7 @@ alert_kinds! {
     SelfPreservation = ("self_preservation", Availability, 200),
     OutOfService = ("out_of_service", Availability, 210),
     Starting = ("starting", Availability, 220),
+    HealthChecksFailing = ("health_checks_failing", Advisory, 225),
     Undiscoverable = ("undiscoverable", Advisory, 230),
     Override = ("override", Advisory, 240),
     InstancesExpired = ("instances_expired", Advisory, 250),

@@ -22,7 +22,7 @@ use super::holds::HoldEstimator;
 use super::overview::{overview, row, with_history};
 use super::scan::{applications, history};
 use super::steady::{Digest, Selection, select};
-use super::{availability, configuration, scan};
+use super::{availability, configuration, health_checks, scan};
 use crate::leases::FailureChanges;
 use crate::leases::timeline::HealthClock;
 use crate::raft::NodeId;
@@ -121,6 +121,7 @@ impl InstanceReport {
                 failing.insert(app.name.to_owned());
             }
             alerts.extend(own);
+            alerts.extend(health_checks::failing_widely(app, clock.now_ms));
         }
         let unregistered = &facts.unregistered_overrides;
         alerts.extend(configuration::overrides(&instances, unregistered, &domains, clock.now_ms));

@@ -14,6 +14,7 @@ mod cluster;
 mod configuration;
 mod evaluation;
 mod failure_domains;
+mod health_checks;
 pub(crate) mod holds;
 mod monitor;
 mod notifier;

@@ -56,7 +56,9 @@ pub(super) struct Selection<'v> {
 impl Digest {
     fn of(app: &AppView) -> Option<Self> {
         let is_up = |registration: &Registration| {
-            registration.served_status() == Status::Up && registration.overridden.is_none()
+            registration.status == Status::Up
+                && registration.overridden.is_none()
+                && registration.lease.mark.is_none()
         };
         if !app.instances().all(|(_, instance)| is_up(instance.registration())) {
             return None;

@@ -77,6 +77,7 @@ fn base_detail(
         override_expires_ms: None,
         lease: lease(registration, owner, lifetime_ms),
         probe: None,
+        health_check: None,
         updated_ms: registration.last_updated_ms,
         last_dirty_ms: registration.last_dirty_ms,
         facts: facts(&instance, registration.instance.summary()),

@@ -189,7 +189,7 @@ impl Node {
             outgoing,
             connector,
             addresses: AddressBook::with_changes(address_changes),
-            instance_connector: Arc::new(TcpInstanceConnector),
+            instance_connector: Arc::new(TcpInstanceConnector::new()?),
             wall_clock: WallClock::system(),
             initial_source,
         };

@@ -50,7 +50,9 @@ pub async fn single_node_leader(dir: &Path) -> NodeCore {
         lessor,
         outgoing: Outgoing::default(),
         connector: Arc::new(NoPeers),
-        instance_connector: Arc::new(crate::leases::probes::TcpInstanceConnector),
+        instance_connector: Arc::new(
+            crate::leases::probes::TcpInstanceConnector::new().expect("a connector"),
+        ),
         wall_clock: WallClock::new(|| 1_700_000_000_000),
     };
     let node = NodeCore::start(&config, dependencies).await.unwrap();

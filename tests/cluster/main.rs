@@ -30,6 +30,7 @@ mod failed_tests;
 mod file_limit;
 mod from_eureka;
 mod full_disk;
+mod health_checks;
 mod history;
 mod host_names;
 mod identity;

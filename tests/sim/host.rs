@@ -144,6 +144,10 @@ impl ClientSocket for SimSocket {
     }
 }
 
+/// Marks a request whose source address the node records. Other simulated clients share one address.
+#[derive(Clone, Copy)]
+pub struct DirectClient;
+
 /// How much CPU time a process gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CpuAllocation {
@@ -556,7 +560,7 @@ impl SimHost {
             from: from.unwrap_or((Ipv4Addr::LOCALHOST, 0).into()),
             connection: ClientConnection::new(&socket),
             certificate: None,
-            heartbeats: None,
+            heartbeats: request.extensions().get::<DirectClient>().map(|_| Arc::default()),
         };
         let newest_token = self.newest_token.clone();
         let pipeline = process.pipeline.clone();

@@ -30,6 +30,7 @@ mod fault_effects;
 mod fault_kinds;
 mod faults;
 mod fleet;
+mod health_checks;
 mod host;
 mod invariants;
 mod latest_reports;

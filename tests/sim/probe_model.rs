@@ -16,12 +16,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::{Method, Request, header};
+use axum::http::{Method, Request, StatusCode, header};
 use futures_util::future::{BoxFuture, pending};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
-use rs_registry::leases::probes::{ConnectionHeartbeats, InstanceConnector};
+use rs_registry::leases::probes::{CheckResult, ConnectionHeartbeats, HealthUrl, InstanceConnector};
 use rs_registry::raft::Role;
 use rs_registry_core::registry::{AppName, InstanceId, InstanceKey, ProbeMark, ProbeResult};
 use rs_registry_support::runtime::lock;
@@ -146,6 +146,8 @@ struct ModelState {
     instances: [ProbedInstance; INSTANCES],
     /// The ports of a [scripted cluster](super::scripted_cluster), which this model does not check.
     scripted_ports: BTreeMap<SocketAddr, PortState>,
+    /// The status of each scripted health endpoint. `None` never responds.
+    scripted_statuses: BTreeMap<SocketAddr, Option<StatusCode>>,
     foreign_probes: Vec<SocketAddr>,
     /// The highest log index that a node has been seen to apply.
     index: u64,
@@ -171,6 +173,10 @@ impl ProbeModel {
 
     pub fn set_scripted_port(&self, address: SocketAddr, port: PortState) {
         lock(&self.0).scripted_ports.insert(address, port);
+    }
+
+    pub fn set_scripted_status(&self, address: SocketAddr, status: Option<StatusCode>) {
+        lock(&self.0).scripted_statuses.insert(address, status);
     }
 
     pub fn spawn(
@@ -452,6 +458,7 @@ impl ModelState {
                         instance.refused_alone_ms.is_some_and(|at_ms| now_ms < at_ms + MAX_COMMIT_DELAY_MS)
                     }
                     Some(ProbeMark::Refused | ProbeMark::TimedOut) => instance.may_be_marked,
+                    Some(ProbeMark::CheckFailed | ProbeMark::CheckFailedWidely) => false,
                     None => true,
                 };
                 if !is_justified {
@@ -587,6 +594,15 @@ impl InstanceConnector for SimInstanceConnector {
         let instance = &mut state.instances[index];
         instance.baselines.extend((instance.port == PortState::Accepting).then_some(self.node));
         instance.port.connect()
+    }
+
+    fn check_health(&self, url: &HealthUrl) -> BoxFuture<'static, CheckResult> {
+        let status =
+            *lock(&self.model.0).scripted_statuses.get(&url.address).expect("it has asked for health checks");
+        Box::pin(async move {
+            sleep(Duration::from_millis(if status.is_some() { 1 } else { 2000 })).await;
+            status.map_or(CheckResult::TimedOut, CheckResult::Status)
+        })
     }
 
     fn file_limit(&self) -> u64 {

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::http::{Method, Request, header};
+use axum::http::{Method, Request, StatusCode, header};
 use rs_registry::raft::Role;
 use rs_registry_core::registry::Registry;
 use rs_registry_support::runtime::simulate;
@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use tokio::sync::oneshot::{self, Receiver};
 
 use super::bug_injection::BugInjection;
-use super::host::{CpuAllocation, SimHost, SimResponse};
+use super::host::{CpuAllocation, DirectClient, SimHost, SimResponse};
 use super::network::{NodeId, SimNetwork};
 use super::probe_model::{NETWORK, PortState};
 
@@ -34,6 +34,17 @@ struct Service {
     is_silent: bool,
     /// Dropping this would cancel the request.
     last_heartbeat: Option<Receiver<SimResponse>>,
+}
+
+impl Service {
+    fn document(&self) -> Value {
+        let Self { app, id, address, .. } = self;
+        json!({"instance": {
+            "instanceId": id.to_string(), "app": app, "hostName": "host", "ipAddr": address.ip(), "status": "UP",
+            "port": {"$": address.port(), "@enabled": "true"}, "dataCenterInfo": {"name": "MyOwn"},
+            "leaseInfo": {"durationInSecs": LEASE_SECS, "renewalIntervalInSecs": INTERVAL_SECS},
+        }})
+    }
 }
 
 pub struct ScriptedCluster {
@@ -101,14 +112,43 @@ impl ScriptedCluster {
     fn register(&mut self, app: &'static str, address: SocketAddr, node: NodeId, port: PortState) {
         let id = self.services.iter().filter(|service| service.app == app).count();
         self.network.probes().set_scripted_port(address, port);
-        let document = json!({"instance": {
-            "instanceId": id.to_string(), "app": app, "hostName": "host", "ipAddr": address.ip(), "status": "UP",
-            "port": {"$": address.port(), "@enabled": "true"}, "dataCenterInfo": {"name": "MyOwn"},
-            "leaseInfo": {"durationInSecs": LEASE_SECS, "renewalIntervalInSecs": INTERVAL_SECS},
-        }});
-        let response = self.call(node, Method::POST, &format!("/eureka/apps/{app}"), document.to_string());
+        let service = Service { app, id, address, node, is_silent: false, last_heartbeat: None };
+        let response =
+            self.call(node, Method::POST, &format!("/eureka/apps/{app}"), service.document().to_string());
         assert_eq!(response.status, 204);
-        self.services.push(Service { app, id, address, node, is_silent: false, last_heartbeat: None });
+        self.services.push(service);
+    }
+
+    /// Adds instances that ask for health checks, and respond with this status. They start a second apart.
+    pub fn deploy_checked(&mut self, app: &'static str, count: usize, status: u16) {
+        for _ in 0..count {
+            let id = self.services.iter().filter(|service| service.app == app).count();
+            let address = SocketAddr::from((Ipv4Addr::new(10, 2, 0, 100 + self.services.len() as u8), 8080));
+            let service = Service { app, id, address, node: 1, is_silent: false, last_heartbeat: None };
+            let mut document = service.document();
+            document["instance"]["metadata"] = json!({"probe": "http"});
+            document["instance"]["healthCheckUrl"] = json!("http://host:8080/health");
+            self.services.push(service);
+            self.network.probes().set_scripted_port(address, PortState::Accepting);
+            self.set_health(app, id..id + 1, Some(status));
+
+            let mut request = request(Method::POST, &format!("/eureka/apps/{app}"), document.to_string());
+            request.extensions_mut().insert(DirectClient);
+            let (reply, mut response) = oneshot::channel();
+            self.node(1).serve(request, Some(address), Arc::default(), reply);
+            self.run_secs(1);
+            assert_eq!(response.try_recv().expect("a response").status, 204);
+        }
+        self.run_secs(INTERVAL_SECS);
+    }
+
+    /// `None` never responds.
+    pub fn set_health(&mut self, app: &str, ids: Range<usize>, status: Option<u16>) {
+        let status = status.map(|status| StatusCode::from_u16(status).expect("a status"));
+        for service in self.services.iter().filter(|service| service.app == app && ids.contains(&service.id))
+        {
+            self.network.probes().set_scripted_status(service.address, status);
+        }
     }
 
     /// Stops the heartbeats of these instances, and sets their ports.
@@ -166,10 +206,10 @@ impl ScriptedCluster {
         self.node(leader).machine().expect("a running leader").with_registry(read)
     }
 
-    /// The number of listed instances that no probe has marked.
+    /// The number of listed instances that no probe hides.
     pub fn listed(&mut self, app: &str) -> usize {
         self.with_registry(|registry| {
-            let unmarked = registry.registrations().filter(|(_, listed)| listed.lease.mark.is_none());
+            let unmarked = registry.registrations().filter(|(_, listed)| listed.effective_mark().is_none());
             unmarked.filter(|(key, _)| key.app.as_str() == app).count()
         })
     }
@@ -237,9 +277,13 @@ fn is_working_leader(host: &SimHost) -> bool {
 }
 
 pub fn send(host: &SimHost, method: Method, path: &str, body: String) -> Receiver<SimResponse> {
+    let (reply, response) = oneshot::channel();
+    host.serve(request(method, path, body), None, Arc::default(), reply);
+    response
+}
+
+fn request(method: Method, path: &str, body: String) -> Request<Body> {
     let request =
         Request::builder().method(method).uri(path).header(header::CONTENT_TYPE, "application/json");
-    let (reply, response) = oneshot::channel();
-    host.serve(request.body(Body::from(body)).expect("a request"), None, Arc::default(), reply);
-    response
+    request.body(Body::from(body)).expect("a request")
 }

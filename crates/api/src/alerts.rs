@@ -54,7 +54,7 @@ pub struct Alert {
     /// The same on every node for as long as the alert lasts, even if its kind or severity changes.
     pub key: String,
     /// - Applications: `outage`, `starting`, `out_of_service`, `below_minimum`, `degraded`,
-    ///   `instances_expired`, `undiscoverable`, `override`, `misconfigured`, `duplicate_address`,
+    ///   `instances_expired`, `health_checks_failing`, `undiscoverable`, `override`, `misconfigured`, `duplicate_address`,
     ///   `duplicate_id`.
     /// - Failure domains: `zone_outage`, `host_outage`, `heartbeats_lost`, `self_preservation`,
     ///   `zone_out_of_service`.

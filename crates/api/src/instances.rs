@@ -17,7 +17,7 @@ pub enum InstanceHealth {
     Down,
     /// Its heartbeats have stopped, and it fails probes.
     Crashed,
-    /// Its port refuses connections although it sends heartbeats.
+    /// Its port refuses connections, or it fails its health check, although it sends heartbeats.
     NotServing,
     #[serde(rename = "SILENT")]
     Overdue,
@@ -154,6 +154,9 @@ pub struct InstanceDetail {
     /// Omitted unless the responding node may probe the instance, and in watches and webhooks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub probe: Option<ProbeDetail>,
+    /// Omitted unless the instance has the metadata `probe=http`, and in watches and webhooks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub health_check: Option<HealthCheckDetail>,
     pub updated_ms: i64,
     /// The client's `lastDirtyTimestamp`.
     pub last_dirty_ms: i64,
@@ -245,6 +248,23 @@ pub struct ProbeDetail {
     /// The last probe: `accepted`, `refused`, `timed_out` or `local_error`.
     pub result: Option<Cow<'static, str>>,
     pub at_ms: Option<i64>,
+}
+
+/// One node's HTTP health checks of an instance. Every node checks it until it passes, and after that only the leader does.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(default)]
+pub struct HealthCheckDetail {
+    pub node_id: u64,
+    /// Whether the instance has passed a check of this node. Until then, a failed one is no evidence.
+    pub has_baseline: bool,
+    /// The URL of the last check.
+    pub url: Option<String>,
+    /// Its result in words, such as `status 503`.
+    pub result: Option<String>,
+    pub at_ms: Option<i64>,
+    /// Why the instance is not checked, or why a failure has not hidden it.
+    pub note: Option<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

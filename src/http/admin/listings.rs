@@ -127,8 +127,10 @@ pub(crate) async fn instance(
                 state
                     .state_machine
                     .with_registry(|registry| explain_lease(&mut detail.lease, registry, &key, clock, state));
-                detail.probe =
-                    state.leases.prober.as_ref().and_then(|prober| prober.detail(&key, clock.now_ms));
+                if let Some(prober) = &state.leases.prober {
+                    detail.probe = prober.detail(&key, clock.now_ms);
+                    detail.health_check = prober.health_check_detail(&key, clock.now_ms);
+                }
                 as_json(&detail)
             }
             None => json_response(

@@ -4,7 +4,7 @@
 //! as they accept probes, and a corrupt entry matches no instance. It is therefore not synced.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::fmt::Display;
 use std::path::Path;
 use std::{fs, io};
 
@@ -14,7 +14,8 @@ use xxhash_rust::xxh3::Xxh3Default;
 const FILE_NAME: &str = "probe-baselines";
 const TEMPORARY_FILE_NAME: &str = "probe-baselines.tmp";
 
-pub(super) fn hash(app: &AppName, id: &InstanceId, address: SocketAddr) -> u64 {
+/// `address` is a socket address, or the URL of a health check.
+pub(super) fn hash(app: &AppName, id: &InstanceId, address: impl Display) -> u64 {
     let mut hasher = Xxh3Default::new();
     for part in [app.as_str(), id.as_str(), &address.to_string()] {
         hasher.update(part.as_bytes());

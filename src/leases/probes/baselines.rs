@@ -31,14 +31,21 @@ impl Prober {
         let status = self.consensus.status();
         let is_cluster_local = lock(&self.sources).is_cluster_local(&status);
         let view = self.machine.view();
-        {
+        let stored = {
             let mut targets = lock(&self.targets);
             targets.holds_leases = has_marks;
             targets.set_cluster_local(is_cluster_local);
             targets.remove_missing_applications(&view);
-        }
+            targets.stored_baselines.clone()
+        };
+        lock(&self.health_checks).remove_missing_applications(&view);
         for app in view.shared_applications() {
             let has_changed = lock(&self.targets).refresh(app);
+            lock(&self.health_checks).refresh(app, |id, url| {
+                stored
+                    .as_ref()
+                    .is_some_and(|stored| stored.contains(&baseline_file::hash(app.name(), id, url)))
+            });
             if has_changed {
                 yield_now().await;
             }
@@ -76,12 +83,14 @@ impl Prober {
         loop {
             sleep(SCAN_INTERVAL).await;
             let Some(baselines) = lock(&self.targets).take_unstored_baselines() else { continue };
-            let delay = WRITE_DELAY_PER_BASELINE * baselines.len() as u32;
+            let urls = lock(&self.health_checks).baselines();
+            let delay = WRITE_DELAY_PER_BASELINE * (baselines.len() + urls.len()) as u32;
             let data_dir = self.data_dir.clone();
             let write = move || {
                 let hashes =
                     baselines.iter().map(|(key, address)| baseline_file::hash(&key.app, &key.id, *address));
-                baseline_file::write(&data_dir, hashes)
+                let url_hashes = urls.iter().map(|(key, url)| baseline_file::hash(&key.app, &key.id, url));
+                baseline_file::write(&data_dir, hashes.chain(url_hashes))
             };
             if let Err(error) = run_blocking(write).await {
                 tracing::debug!(%error, "cannot store the baselines of probes; will retry");

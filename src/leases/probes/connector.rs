@@ -6,15 +6,21 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use hyper::{Method, header};
 use rs_registry_core::registry::ProbeResult;
+use rs_registry_support::http_client::{ClientRequest, HttpClient, HttpClientError, ServerUrl};
 use rs_registry_support::metrics::Metrics;
 use rs_registry_support::port_check::check_port;
 use rs_registry_support::runtime::lock;
 use rustix::process::{Resource, getrlimit};
 use tokio::time::{Instant, sleep_until, timeout};
 
+use super::health_checks::{self, CheckResult, HealthUrl};
+
 /// Allows for one retransmission of the SYN, which follows after 1 s.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The body of a health check is read and discarded, because servers log a client that disconnects early.
+const MAX_DISCARDED_BYTES: usize = 64 * 1024;
 
 /// The sockets that probes may have open together: what the limit of open files leaves after the clients and the node.
 pub(crate) fn max_connections(file_limit: u64, client_connections: usize) -> u32 {
@@ -28,13 +34,25 @@ pub trait InstanceConnector: Send + Sync {
     /// Checks whether the port accepts a connection. The caller sets the timeout.
     fn connect(&self, address: SocketAddr) -> BoxFuture<'static, ProbeResult>;
 
+    /// Sends one GET, and follows no redirect. Applies its own timeout, which does not include the body.
+    fn check_health(&self, url: &HealthUrl) -> BoxFuture<'static, CheckResult>;
+
     fn file_limit(&self) -> u64;
 
     /// The addresses of this machine.
     fn local_addresses(&self) -> io::Result<Vec<IpAddr>>;
 }
 
-pub struct TcpInstanceConnector;
+pub struct TcpInstanceConnector {
+    http: HttpClient,
+}
+
+impl TcpInstanceConnector {
+    pub fn new() -> Result<Self, HttpClientError> {
+        // Like the kubelet: certificates rarely name the address, and the request has no secret.
+        Ok(Self { http: HttpClient::without_verification(2 * health_checks::TIMEOUT)? })
+    }
+}
 
 impl InstanceConnector for TcpInstanceConnector {
     fn connect(&self, address: SocketAddr) -> BoxFuture<'static, ProbeResult> {
@@ -42,6 +60,22 @@ impl InstanceConnector for TcpInstanceConnector {
             match check_port(address).await {
                 Ok(()) => ProbeResult::Accepted,
                 Err(error) => classify(error.kind()),
+            }
+        })
+    }
+
+    fn check_health(&self, url: &HealthUrl) -> BoxFuture<'static, CheckResult> {
+        let http = self.http.clone();
+        let server = url.origin().parse::<ServerUrl>();
+        let path = url.path.clone();
+        Box::pin(async move {
+            let Ok(server) = server else { return CheckResult::NoResponse };
+            // A pooled connection for each instance would exhaust the descriptors.
+            let request = ClientRequest::new(Method::GET, &server, path).header(header::CONNECTION, "close");
+            match http.status(request, health_checks::TIMEOUT, MAX_DISCARDED_BYTES).await {
+                Ok(response) => CheckResult::Status(response.status),
+                Err(HttpClientError::Timeout { .. }) => CheckResult::TimedOut,
+                Err(_) => CheckResult::NoResponse,
             }
         })
     }
@@ -133,6 +167,10 @@ mod tests {
             Box::pin(pending())
         }
 
+        fn check_health(&self, _: &HealthUrl) -> BoxFuture<'static, CheckResult> {
+            Box::pin(pending())
+        }
+
         fn file_limit(&self) -> u64 {
             0
         }
@@ -146,12 +184,15 @@ mod tests {
     async fn probe_tells_an_open_port_from_a_closed_one() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        assert_eq!(TcpInstanceConnector.connect(address).await, ProbeResult::Accepted);
+        assert_eq!(TcpInstanceConnector::new().unwrap().connect(address).await, ProbeResult::Accepted);
 
         // A bound socket that does not listen keeps other tests from taking the port.
         let closed = tokio::net::TcpSocket::new_v4().unwrap();
         closed.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-        assert_eq!(TcpInstanceConnector.connect(closed.local_addr().unwrap()).await, ProbeResult::Refused);
+        assert_eq!(
+            TcpInstanceConnector::new().unwrap().connect(closed.local_addr().unwrap()).await,
+            ProbeResult::Refused
+        );
     }
 
     #[test]

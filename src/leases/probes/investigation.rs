@@ -210,8 +210,7 @@ impl Investigation<'_> {
 
     fn candidates(&self, registry: &Registry) -> (Vec<Candidate>, usize) {
         let time = self.prober.time(registry);
-        let min_total = lock(&self.prober.sizes).min_total(&self.app);
-        let total = registry.expected_instances(&self.app, time.now_ms).max(min_total);
+        let total = self.prober.application_size(registry, &self.app, time);
         let targets = lock(&self.prober.targets);
         let mut candidates = Vec::new();
         for (id, registration) in registry.instances_of(&self.app) {
@@ -227,7 +226,7 @@ impl Investigation<'_> {
                     target,
                     renew_seq: lease.renew_seq,
                     silent_ms: time.silent_ms(lease.renewed_ms),
-                    mark: lease.mark,
+                    mark: lease.mark.filter(|mark| mark.hides()),
                     is_markable: registration.is_markable(),
                 });
             }
@@ -277,7 +276,12 @@ impl Investigation<'_> {
             suspect.record(result, started_at, witnesses);
             let mark = suspect.streak.mark(injected!(mutate_silence(self.silence(candidate, &suspect))));
             let is_final = self.queue.suspicion == Suspicion::Refusal;
-            if mark != candidate.mark && (mark.is_some() || is_final) {
+            let is_change = match (candidate.mark, mark) {
+                (Some(ProbeMark::NotServing), None) => is_final,
+                (_, None) | (Some(_), Some(ProbeMark::NotServing)) => false,
+                (_, Some(_)) => true,
+            };
+            if is_change {
                 updates.push(MarkUpdate { key: candidate.key.clone(), renew_seq: candidate.renew_seq, mark });
             }
             if !is_final {

@@ -6,6 +6,8 @@
 //! `investigation` of an application when a heartbeat is late, when one of the `regular` probes is refused, or when a
 //! probe fails after one of the `closed_connections`. [`rs_registry_core::registry::ProbeStreak`] judges the results.
 //!
+//! An instance can also ask for `health_checks` over HTTP, which have their own marks.
+//!
 //! Each purpose has its own rate and sockets in `connector`, so that a large outage delays no other mark.
 //!
 //! An accepting port can also hold a lease, as a `PortStatus`. That is not replicated, so `describe` and `get holds`
@@ -15,6 +17,7 @@ mod baseline_file;
 mod baselines;
 mod closed_connections;
 mod connector;
+mod health_checks;
 mod investigation;
 mod regular;
 mod sizes;
@@ -31,12 +34,14 @@ pub use closed_connections::ConnectionHeartbeats;
 use connector::PacedConnector;
 pub(crate) use connector::max_connections;
 pub use connector::{InstanceConnector, TcpInstanceConnector};
+use health_checks::HealthChecks;
+pub use health_checks::{CheckResult, HealthUrl};
 use investigation::{InvestigationQueue, Suspicion};
 use rs_registry_api::cluster::ProbeCoverage;
 use rs_registry_api::instances::ProbeDetail;
 use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
-use rs_registry_core::registry::{InstanceKey, Lease, MarkUpdate, ProbeResult, Registry};
+use rs_registry_core::registry::{AppName, InstanceKey, Lease, MarkUpdate, ProbeResult, Registry};
 use rs_registry_support::runtime::lock;
 use sizes::SizesBeforeJump;
 use sources::Sources;
@@ -80,8 +85,10 @@ pub struct Prober {
     closed_connector: PacedConnector,
     refusals: InvestigationQueue,
     silences: InvestigationQueue,
+    health_check_connections: usize,
     /// Never lock the registry or the lessor while holding this, or the locks below.
     targets: Arc<Mutex<Targets>>,
+    health_checks: Mutex<HealthChecks>,
     sizes: Mutex<SizesBeforeJump>,
     sources: Mutex<Sources>,
     closed_connections: Mutex<ClosedConnections>,
@@ -113,8 +120,10 @@ impl Prober {
             marked_connector: paced(REGULAR_PROBES_PER_SECOND, 2),
             closed_connector: paced(SUSPICION_PROBES_PER_SECOND, 4),
             refusals: InvestigationQueue::new(Suspicion::Refusal, paced(SUSPICION_PROBES_PER_SECOND, 2)),
-            silences: InvestigationQueue::new(Suspicion::Silence, paced(SUSPICION_PROBES_PER_SECOND, 22)),
+            silences: InvestigationQueue::new(Suspicion::Silence, paced(SUSPICION_PROBES_PER_SECOND, 20)),
+            health_check_connections: 2 * share,
             targets: Arc::new(Mutex::new(Targets::new(networks.clone(), stored_baselines))),
+            health_checks: Mutex::default(),
             sizes: Mutex::default(),
             sources: Mutex::new(sources),
             closed_connections: Mutex::default(),
@@ -138,6 +147,7 @@ impl Prober {
                 self.probe_closed_connections(),
                 self.probe_serving_instances(),
                 self.probe_marked_instances(),
+                self.mark_failed_health_checks(),
                 self.refusals.run(self),
                 self.silences.run(self),
             );
@@ -145,6 +155,7 @@ impl Prober {
         tokio::join!(
             self.maintain_targets(),
             self.collect_baselines(),
+            self.run_health_checks(),
             self.store_baselines(),
             self.replicate_sources(),
             self.refresh_local_addresses(),
@@ -251,7 +262,7 @@ impl Prober {
         }
         match mark {
             Some(mark) => {
-                self.machine.metrics().probes.marks.inc();
+                self.machine.metrics().probes.marks.inc_by(mark.hides().into());
                 tracing::info!(instance = %key, reason = %mark, "probe marked an instance");
             }
             None => tracing::info!(instance = %key, "probe mark cleared"),
@@ -276,6 +287,12 @@ impl Prober {
         yielded_at.elapsed() <= MAX_SCHEDULING_DELAY
             && self.timeline.blocker().is_none()
             && !self.load.has_queued_work()
+    }
+
+    /// The number of instances of which witnesses must be half.
+    fn application_size(&self, registry: &Registry, app: &AppName, time: LogReading) -> usize {
+        let min_total = lock(&self.sizes).min_total(app);
+        registry.expected_instances(app, time.now_ms).max(min_total)
     }
 
     fn time(&self, registry: &Registry) -> LogReading {

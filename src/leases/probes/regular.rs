@@ -68,7 +68,8 @@ impl Prober {
             return false;
         };
         match (lease.mark, result) {
-            (None, _) | (_, ProbeResult::LocalError) => true,
+            (None | Some(ProbeMark::CheckFailed | ProbeMark::CheckFailedWidely), _)
+            | (_, ProbeResult::LocalError) => true,
             (Some(ProbeMark::NotServing), ProbeResult::Refused) if target.has_baseline => {
                 self.refusals.refer(key.clone(), Suspect::after_failure(lease.renew_seq, result, started_at));
                 true

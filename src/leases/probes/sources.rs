@@ -70,8 +70,7 @@ impl Prober {
         let is_listed = self.networks.permits(registered);
         let has_marks = self.has_marks();
         let mut sources = lock(&self.sources);
-        // A listed address needs no log entry.
-        let is_direct = !is_listed && source.is_some_and(|source| sources.is_direct(source, registered));
+        let is_direct = source.is_some_and(|source| sources.is_direct(source, registered));
         // A new cluster raises its format within seconds, but `max_format` can prevent that indefinitely.
         let has_room = has_marks || sources.unrecorded.len() < MAX_PER_ENTRY;
         if is_direct != was_direct && has_room {

@@ -168,7 +168,7 @@ pub(super) struct Targets {
     /// False until the cluster can record marks. Nothing would find a dead instance before that.
     pub holds_leases: bool,
     /// Those of the previous process, until this one has caught up with the cluster.
-    pub stored_baselines: Option<BTreeSet<u64>>,
+    pub stored_baselines: Option<Arc<BTreeSet<u64>>>,
     pub has_unstored_baselines: bool,
     created_at: Instant,
 }
@@ -210,7 +210,7 @@ impl Targets {
             claims: BTreeSet::new(),
             is_cluster_local: false,
             holds_leases: false,
-            stored_baselines: (!stored_baselines.is_empty()).then_some(stored_baselines),
+            stored_baselines: (!stored_baselines.is_empty()).then(|| stored_baselines.into()),
             has_unstored_baselines: false,
             created_at: Instant::now(),
         }
@@ -272,8 +272,13 @@ impl Targets {
 
     /// The only check of whether an address may be probed.
     fn permits(&self, address: IpAddr, is_direct: bool) -> bool {
+        (is_direct && self.permits_direct(address)) || self.networks.permits(address)
+    }
+
+    /// Whether an address may be probed if an instance's heartbeats come from it.
+    pub(super) fn permits_direct(&self, address: IpAddr) -> bool {
         let is_same_everywhere = self.is_cluster_local || !address.is_loopback();
-        (is_direct && is_same_everywhere && is_probeable(address)) || self.networks.permits(address)
+        is_same_everywhere && is_probeable(address)
     }
 
     /// Whether the target still matches its instance's entry in the registry.
@@ -324,7 +329,8 @@ impl Targets {
         let mut excluded = ProbeCoverage::default();
         for (id, instance) in app.instances() {
             let previous = known.and_then(|known| known.get(id));
-            marked.extend(instance.registration().lease.mark.map(|mark| (id.clone(), mark)));
+            let mark = instance.registration().lease.mark.filter(|mark| !mark.is_from_health_check());
+            marked.extend(mark.map(|mark| (id.clone(), mark)));
             match self.target_of(app.name(), id, instance, previous) {
                 Ok(target) => targets.push((id.clone(), target)),
                 Err(Exclusion::NotUp) => {}
@@ -361,7 +367,7 @@ impl Targets {
     ) -> Result<Target, Exclusion> {
         let registration = instance.registration();
         let version_ms = registration.last_updated_ms;
-        let is_marked = registration.lease.mark.is_some();
+        let is_marked = registration.lease.mark.is_some_and(ProbeMark::hides);
         // A view's registration does not reflect this.
         let is_direct = instance.is_direct();
         if let Some(previous) = previous
@@ -387,8 +393,9 @@ impl Targets {
             });
         }
         let reached_port = self.stored_baselines.as_ref().and_then(|stored| {
-            let is_stored =
-                |port: &u16| stored.contains(&baseline_file::hash(app, id, (declared.ip_addr, *port).into()));
+            let is_stored = |port: &u16| {
+                stored.contains(&baseline_file::hash(app, id, SocketAddr::new(declared.ip_addr, *port)))
+            };
             declared.ports.into_iter().find(is_stored)
         });
         Ok(Target {

@@ -66,7 +66,9 @@ impl HealthClock {
     /// The health that every surface reports. `Up` is [`Registration::is_healthy`], which the history counts.
     pub fn health(self, instance: &InstanceView) -> InstanceHealth {
         if let Some(mark) = instance.registration().effective_mark() {
-            return if mark.is_crash() { InstanceHealth::Crashed } else { InstanceHealth::NotServing };
+            // An instance that hangs can fail its health check before its heartbeats are missed.
+            let has_crashed = mark.is_crash() || instance.has_timed_out();
+            return if has_crashed { InstanceHealth::Crashed } else { InstanceHealth::NotServing };
         }
         match instance.registration().status {
             Status::Down => InstanceHealth::Down,

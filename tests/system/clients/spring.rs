@@ -7,6 +7,7 @@ mod bearer_token;
 mod calls;
 mod client_certificate;
 mod frozen_node;
+mod health_checks;
 mod probes;
 mod recommended;
 mod retries;

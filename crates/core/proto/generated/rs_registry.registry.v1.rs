@@ -1473,6 +1473,9 @@ pub enum ProbeMark {
     Refused = 1,
     TimedOut = 2,
     NotServing = 3,
+    CheckFailed = 4,
+    /// does not hide the instance
+    CheckFailedWidely = 5,
 }
 impl ProbeMark {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1485,6 +1488,8 @@ impl ProbeMark {
             Self::Refused => "PROBE_MARK_REFUSED",
             Self::TimedOut => "PROBE_MARK_TIMED_OUT",
             Self::NotServing => "PROBE_MARK_NOT_SERVING",
+            Self::CheckFailed => "PROBE_MARK_CHECK_FAILED",
+            Self::CheckFailedWidely => "PROBE_MARK_CHECK_FAILED_WIDELY",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1494,6 +1499,8 @@ impl ProbeMark {
             "PROBE_MARK_REFUSED" => Some(Self::Refused),
             "PROBE_MARK_TIMED_OUT" => Some(Self::TimedOut),
             "PROBE_MARK_NOT_SERVING" => Some(Self::NotServing),
+            "PROBE_MARK_CHECK_FAILED" => Some(Self::CheckFailed),
+            "PROBE_MARK_CHECK_FAILED_WIDELY" => Some(Self::CheckFailedWidely),
             _ => None,
         }
     }

@@ -186,6 +186,8 @@ pub(super) fn mark(value: i32) -> Result<Option<ProbeMark>, DecodeError> {
         Ok(message::ProbeMark::Refused) => Ok(Some(ProbeMark::Refused)),
         Ok(message::ProbeMark::TimedOut) => Ok(Some(ProbeMark::TimedOut)),
         Ok(message::ProbeMark::NotServing) => Ok(Some(ProbeMark::NotServing)),
+        Ok(message::ProbeMark::CheckFailed) => Ok(Some(ProbeMark::CheckFailed)),
+        Ok(message::ProbeMark::CheckFailedWidely) => Ok(Some(ProbeMark::CheckFailedWidely)),
         Err(_) => Err(DecodeError::UnknownEnumValue { what: "probe mark", value }),
     }
 }

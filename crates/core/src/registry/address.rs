@@ -10,6 +10,9 @@ use super::raw_fields::text_fields;
 use crate::encoding::message;
 
 const IP_ADDR_FIELD: u32 = 4;
+/// The secure one first.
+const HEALTH_CHECK_URL_FIELDS: [u32; 2] = [20, 19];
+const PROBE_KEY: &str = "probe";
 
 /// Parses an IP address leniently: ignores whitespace and brackets, and unwraps IPv4-mapped addresses.
 pub fn parse_address(text: &str) -> Option<IpAddr> {
@@ -36,6 +39,21 @@ impl EncodedInstance {
         let [text] = text_fields(self.bytes(), [IP_ADDR_FIELD]);
         let text = text?;
         parse_address(text).or_else(|| scoped_ipv6(text).map(|address| address.to_canonical()))
+    }
+
+    /// Whether its metadata has `probe=http`.
+    pub fn wants_health_check(&self) -> bool {
+        // Few documents have the key, and searching for it is much cheaper than decoding.
+        memchr::memmem::find(self.bytes(), PROBE_KEY.as_bytes()).is_some()
+            && self
+                .metadata()
+                .any(|(key, value)| key == PROBE_KEY && value.trim().eq_ignore_ascii_case("http"))
+    }
+
+    /// As registered, the secure one first.
+    pub fn health_check_urls(&self) -> impl Iterator<Item = &str> {
+        let urls = text_fields(self.bytes(), HEALTH_CHECK_URL_FIELDS).into_iter().flatten();
+        urls.map(str::trim).filter(|url| !url.is_empty())
     }
 
     pub fn probe_address(&self) -> Option<ProbeAddress> {

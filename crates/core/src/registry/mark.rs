@@ -22,25 +22,43 @@ pub enum ProbeMark {
     TimedOut = 2,
     /// Its port refuses connections although its heartbeats are on time.
     NotServing = 3,
+    /// It fails the HTTP health check that it asked for.
+    CheckFailed = 4,
+    /// The same, but too few of its application pass. This hides nothing; it lets every node raise the warning.
+    CheckFailedWidely = 5,
 }
 
 impl ProbeMark {
     /// Whether the mark rests on missing heartbeats, so that the next one clears it.
     pub fn is_crash(self) -> bool {
-        self != Self::NotServing
+        matches!(self, Self::Refused | Self::TimedOut)
+    }
+
+    /// Whether only health checks set and clear the mark.
+    pub fn is_from_health_check(self) -> bool {
+        matches!(self, Self::CheckFailed | Self::CheckFailedWidely)
+    }
+
+    pub fn hides(self) -> bool {
+        self != Self::CheckFailedWidely
     }
 
     pub fn probe_result(self) -> String {
         match self {
             Self::Refused | Self::NotServing => "probe: connection refused".to_owned(),
             Self::TimedOut => format!("probe: {TIMED_OUT_AFTER_FAILURES} connection attempts timed out"),
+            Self::CheckFailed | Self::CheckFailedWidely => "probe: health check failed".to_owned(),
         }
     }
 }
 
 impl fmt::Display for ProbeMark {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let state = if self.is_crash() { "crashed" } else { "not serving" };
+        let state = match self {
+            Self::Refused | Self::TimedOut => "crashed",
+            Self::NotServing | Self::CheckFailed => "not serving",
+            Self::CheckFailedWidely => "not hidden",
+        };
         write!(f, "{state}; {}", self.probe_result())
     }
 }
@@ -64,7 +82,7 @@ impl Registration {
     /// The mark, if it changes the status.
     pub fn effective_mark(&self) -> Option<ProbeMark> {
         let mark = self.lease.mark?;
-        self.is_markable().then_some(mark)
+        (mark.hides() && self.is_markable()).then_some(mark)
     }
 
     /// Whether the instance is `UP` by any source but an operator.
@@ -88,7 +106,10 @@ impl Registry {
             let Some(Registration { lease, .. }) = self.get(key).map(Arc::as_ref) else { continue };
             let applies = match mark {
                 Some(ProbeMark::Refused | ProbeMark::TimedOut) => lease.renew_seq == *renew_seq,
-                Some(ProbeMark::NotServing) => lease.mark.is_none(),
+                Some(ProbeMark::NotServing) => !lease.mark.is_some_and(ProbeMark::hides),
+                Some(ProbeMark::CheckFailed | ProbeMark::CheckFailedWidely) => {
+                    lease.mark.is_none_or(ProbeMark::is_from_health_check)
+                }
                 None => true,
             };
             if applies && lease.mark != *mark {

@@ -98,7 +98,7 @@ export class Sheet {
   /** Updates the lease, and what it says about the status, to `now`. */
   showLease(now, node) {
     if (this.#isGone || !this.#shown) return;
-    const { app, updated_ms: updated, lease, probe } = this.#shown;
+    const { app, updated_ms: updated, lease, probe, health_check: check } = this.#shown;
     const state = leaseState({ ...lease, app }, now, node);
     showStanding(this.#status, shownState({ ...lease, app, standing: this.#shown.standing }, node));
     setText(this.#why, reasonFor(this.#shown, now, state));
@@ -113,6 +113,7 @@ export class Sheet {
       ["Expires after", `${span(duration)} without a heartbeat; one is due every ${span(interval)}`],
       ...(lease.removal ? [["Removal", describeRemoval(lease.removal, now)]] : []),
       ...(probe ? [["Last probe", describeProbe(probe, now)]] : []),
+      ...(check ? [["Health check", describeHealthCheck(check, now)]] : []),
       ["Registered", moment(registered)],
       ["First UP", up === null ? "never" : moment(up)],
       ["Updated", moment(updated)],
@@ -252,6 +253,15 @@ function describeRemoval({ at_ms: at, reason }, now) {
 function describeProbe({ node_id: node, address, has_baseline: hasBaseline, result, at_ms: at }, now) {
   const last = result === null || at === null ? "none" : `${result.replace("_", " ")}, ${span(Math.max(0, now - at))} ago,`;
   return `${last} from node ${node} to ${address}${hasBaseline ? "" : "; until one is accepted, probes cannot hide it"}`;
+}
+
+/**
+ * @param {{node_id: number, url: string | null, result: string | null, at_ms: number | null, note: string | null}} check
+ * @param {number} now
+ */
+function describeHealthCheck({ node_id: node, url, result, at_ms: at, note }, now) {
+  const last = at === null ? "none" : `${result}, ${span(Math.max(0, now - at))} ago, from node ${node} to ${url}`;
+  return note === null ? last : `${last}; ${note}`;
 }
 
 /** What a link to another tool may need of an instance. */

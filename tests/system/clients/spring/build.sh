@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # Builds the applications with Spring Cloud's client, at $THERE/spring/boot-*/application/client.jar, and
 # beside each an archive of its classes, with which it starts in half the time. The -retry variants also have
-# the spring-retry dependency, which is enough to turn on retries.
+# the spring-retry dependency, which is enough to turn on retries, and the -actuator variant has a health endpoint.
 set -euo pipefail
 
-for variant in boot-3 boot-4 boot-3-retry boot-4-retry; do
-    line=${variant%-retry}
+for variant in boot-3 boot-4 boot-3-retry boot-4-retry boot-4-actuator; do
+    line=${variant%-[a-z]*}
     profiles=()
-    [ "$variant" = "$line" ] || profiles=(-Pretry)
+    [ "$variant" = "$line" ] || profiles=("-P${variant##*-}")
     built="$THERE/spring/$variant"
     archive="$built/application/classes.jsa"
     sources=("$HERE/spring/src" "$HERE/spring/$line" "$HERE/spring/build.sh")

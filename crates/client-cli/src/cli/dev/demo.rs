@@ -30,7 +30,10 @@ const STARTUP_ROUNDS: u32 = 2;
 /// Its first instance reports `DOWN` for long enough to raise an alert, which takes 45 s.
 const FAILING_APPLICATION: &str = "payments";
 const FAILURE_ROUNDS: Range<u32> = 26..61;
-/// The deployment and the failure repeat every ten minutes. Much more often, and the history would collapse their events.
+/// Its first instance responds with 500 while it keeps renewing. It recovers before that would raise an alert.
+const ERRORING_APPLICATION: &str = "shipping";
+const ERROR_ROUNDS: Range<u32> = 68..83;
+/// The deployment and the failures repeat every ten minutes. Much more often, and the history would collapse their events.
 const ROUNDS_PER_CYCLE: u32 = 300;
 /// The banner suggests crashing its first instance. It has enough others that this raises no warning.
 const CRASHING_APPLICATION: &str = "search";
@@ -42,8 +45,8 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// Long enough to see the failure in the dashboard.
 pub(super) const NODE_RESTART_DELAY: Duration = Duration::from_secs(10);
 
-pub(super) const SCRIPT_SUMMARY: &str = "In the next two minutes, DEMO-CATALOG is deployed, and an instance of DEMO-PAYMENTS fails,\n\
-     raises an alert and recovers.";
+pub(super) const SCRIPT_SUMMARY: &str = "In the next three minutes, DEMO-CATALOG is deployed, an instance of DEMO-PAYMENTS goes DOWN, raises an\n\
+     alert and recovers, and one of DEMO-SHIPPING responds with 500 and is hidden until it recovers.";
 
 /// The status of each instance that should be registered in this round, by its number.
 fn desired_instances(name: &str, count: u32, round: u32) -> BTreeMap<u32, &'static str> {
@@ -113,7 +116,7 @@ fn example_commands(crashing: &SampleInstance, program: &str, urls: &str) -> Str
     format!(
         "# crash a sample instance; a probe hides it within 3 s\n\
          curl -X POST http://{address}/crash\n\n\
-         # see why it was removed\n\
+         # see why it is hidden\n\
          sleep 3 && {program} describe {app} {id} --urls {urls}\n\n\
          # drain a sample instance\n\
          {program} drain DEMO-ORDERS orders-1 --settle 1s --urls {urls}\n\n"
@@ -135,6 +138,11 @@ impl SampleApplication {
         let mut round = 0;
         loop {
             let desired = desired_instances(self.name, self.count, round);
+            if let Some(first) = self.instances.get(&0) {
+                first.set_erroring(
+                    self.name == ERRORING_APPLICATION && ERROR_ROUNDS.contains(&(round % ROUNDS_PER_CYCLE)),
+                );
+            }
             // The script waits while the cluster starts or elects a leader.
             if self.reconcile(&desired).await {
                 round += 1;

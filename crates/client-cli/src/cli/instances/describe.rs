@@ -8,7 +8,7 @@ use clap::error::ErrorKind;
 use hyper::{Method, StatusCode};
 use rs_registry_api::changes::{InstanceEvent, InstanceHistory};
 use rs_registry_api::instances::{
-    InstanceDetail, InstanceHealth, InstanceNotFound, ProbeDetail, ProvisionalChange,
+    HealthCheckDetail, InstanceDetail, InstanceHealth, InstanceNotFound, ProbeDetail, ProvisionalChange,
 };
 use rs_registry_support::input::format_time;
 use serde_json::{Value, json};
@@ -136,6 +136,9 @@ fn describe_registered(
         rows.push(row("Removal", &format!("{when}: {}", removal.reason)));
     }
     rows.push(row("Last probe", &describe_probe(detail, now_ms)));
+    rows.extend(
+        detail.health_check.as_ref().map(|check| row("Health check", &describe_health_check(check, now_ms))),
+    );
     table(&rows, "") + &detail.history.as_ref().map(event_table).unwrap_or_default()
 }
 
@@ -150,7 +153,7 @@ fn ago(at_ms: i64, now_ms: i64) -> String {
 fn describe_status(detail: &InstanceDetail, now_ms: i64) -> String {
     let mut text = detail.status.to_string();
     if let Some(mark) = &detail.mark {
-        return format!("{text}: {mark}; callers skip it until it accepts a probe");
+        return format!("{text}: {mark}; callers skip it until it passes a probe");
     }
     match &detail.overridden {
         None => text += ", reported by its client",
@@ -216,6 +219,19 @@ fn describe_probe(detail: &InstanceDetail, now_ms: i64) -> String {
         text += "; unconfirmed: too few failures, or too few other instances accept probes";
     }
     text
+}
+
+fn describe_health_check(check: &HealthCheckDetail, now_ms: i64) -> String {
+    let last = match check {
+        HealthCheckDetail { node_id, url: Some(url), result: Some(result), at_ms: Some(at_ms), .. } => {
+            format!("{result}, {}, from node {node_id} to {url}", ago(*at_ms, now_ms))
+        }
+        _ => "none".to_owned(),
+    };
+    match &check.note {
+        Some(note) => format!("{last}; {note}"),
+        None => last,
+    }
 }
 
 fn event_table(history: &InstanceHistory) -> String {

@@ -58,6 +58,15 @@
         </dependency>
       </dependencies>
     </profile>
+    <profile>
+      <id>actuator</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.springframework.boot</groupId>
+          <artifactId>spring-boot-starter-actuator</artifactId>
+        </dependency>
+      </dependencies>
+    </profile>
   </profiles>
   <build>
     <directory>${buildDirectory}</directory>

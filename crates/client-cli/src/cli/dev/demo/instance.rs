@@ -1,9 +1,10 @@
 //! A sample instance. It listens on loopback, and `POST /crash` makes it look like a killed process: its port and its
-//! registry connection close, and it does not deregister.
+//! registry connection close, and it does not deregister. It asks for health checks over HTTP.
 
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -36,6 +37,7 @@ pub(super) struct SampleInstance {
     registered_status: Option<&'static str>,
     /// `None` after a crash.
     client: Arc<Mutex<Option<StickyClient>>>,
+    is_erroring: Arc<AtomicBool>,
     /// Dropping it closes the port.
     _server: JoinSet<()>,
 }
@@ -48,8 +50,10 @@ impl SampleInstance {
         let client = Arc::new(Mutex::new(Some(StickyClient::new(nodes)?)));
         let crashing_client = Arc::clone(&client);
         let mut server = JoinSet::new();
+        let is_erroring = Arc::new(AtomicBool::new(false));
+        let server_is_erroring = Arc::clone(&is_erroring);
         server.spawn(async move {
-            serve_until_crash(listener).await;
+            serve_until_crash(listener, &server_is_erroring).await;
             *crashing_client.lock().await = None;
         });
         Ok(Self {
@@ -59,8 +63,14 @@ impl SampleInstance {
             zone: ZONES[number as usize % ZONES.len()],
             registered_status: None,
             client,
+            is_erroring,
             _server: server,
         })
+    }
+
+    /// While this is set, every response has the status 500.
+    pub(super) fn set_erroring(&self, is_erroring: bool) {
+        self.is_erroring.store(is_erroring, Ordering::Relaxed);
     }
 
     /// Renews or registers. Returns whether the registry has the status, or the instance has crashed.
@@ -108,36 +118,41 @@ impl SampleInstance {
             "status": status,
             "dataCenterInfo": {"name": "MyOwn"},
             "leaseInfo": {"renewalIntervalInSecs": INTERVAL.as_secs(), "durationInSecs": LEASE_SECS},
-            "metadata": {"zone": self.zone, "version": format!("1.{minor_version}.0")},
+            "healthCheckUrl": format!("http://{}/health", self.address),
+            "metadata": {"probe": "http", "zone": self.zone, "version": format!("1.{minor_version}.0")},
         }});
         document.to_string()
     }
 }
 
-async fn serve_until_crash(listener: TcpListener) {
+async fn serve_until_crash(listener: TcpListener, is_erroring: &AtomicBool) {
     loop {
         let Ok((stream, _)) = listener.accept().await else {
             sleep(INTERVAL).await;
             continue;
         };
-        if matches!(timeout(REQUEST_TIMEOUT, respond(stream)).await, Ok(Ok(true))) {
+        if matches!(
+            timeout(REQUEST_TIMEOUT, respond(stream, is_erroring.load(Ordering::Relaxed))).await,
+            Ok(Ok(true))
+        ) {
             return;
         }
     }
 }
 
 /// Returns whether the client requested a crash.
-async fn respond(mut stream: TcpStream) -> io::Result<bool> {
+async fn respond(mut stream: TcpStream, is_erroring: bool) -> io::Result<bool> {
     let (reader, mut writer) = stream.split();
     let mut lines = BufReader::new(reader.take(MAX_REQUEST_BYTES)).lines();
-    // A probe sends nothing.
+    // A probe of the port sends nothing.
     let Some(request_line) = lines.next_line().await? else { return Ok(false) };
     // Closing with unread headers would reset the connection.
     while lines.next_line().await?.is_some_and(|line| !line.is_empty()) {}
     let is_crash = request_line.starts_with("POST /crash ");
     let body = if is_crash { "crashed\n" } else { "This is a sample instance. POST /crash crashes it.\n" };
+    let status = if is_erroring { "500 Internal Server Error" } else { "200 OK" };
     let response = format!(
-        "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-type: text/plain\r\ncontent-length: {}\r\n\r\n{body}",
+        "HTTP/1.1 {status}\r\nconnection: close\r\ncontent-type: text/plain\r\ncontent-length: {}\r\n\r\n{body}",
         body.len()
     );
     writer.write_all(response.as_bytes()).await?;
@@ -152,7 +167,7 @@ mod tests {
     async fn only_a_post_crashes_an_instance() {
         let listener = TcpListener::bind((LOCALHOST, 0)).await.unwrap();
         let address = listener.local_addr().unwrap();
-        let server = tokio::spawn(serve_until_crash(listener));
+        let server = tokio::spawn(async { serve_until_crash(listener, &AtomicBool::new(false)).await });
         drop(TcpStream::connect(address).await.unwrap());
         for (method, is_crash) in [("GET", false), ("POST", true)] {
             let mut stream = TcpStream::connect(address).await.unwrap();

@@ -4,6 +4,7 @@ import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.util.Map;
 import java.util.concurrent.Semaphore;
+import java.util.concurrent.atomic.AtomicInteger;
 
 import com.sun.net.httpserver.HttpServer;
 
@@ -11,7 +12,7 @@ import org.springframework.boot.SpringApplication;
 import org.springframework.context.ConfigurableApplicationContext;
 
 /** A Spring context with its own Eureka client. It serves with the JDK's HTTP server, which is lighter than Tomcat. */
-record Instance(ConfigurableApplicationContext context, HttpServer server) {
+record Instance(ConfigurableApplicationContext context, HttpServer server, AtomicInteger status) {
 
     /** All contexts share one logging system, whose initialization is not thread-safe. */
     private static final Semaphore LOGGING_SETUP = new Semaphore(1);
@@ -19,9 +20,10 @@ record Instance(ConfigurableApplicationContext context, HttpServer server) {
     static Instance start(String id, String application, String address, int port, String defaultZone,
             boolean registers) throws IOException {
         HttpServer server = HttpServer.create(new InetSocketAddress(address, port), 0);
+        AtomicInteger status = new AtomicInteger(204);
         server.createContext("/", exchange -> {
             exchange.getRequestBody().close();
-            exchange.sendResponseHeaders(204, -1);
+            exchange.sendResponseHeaders(status.get(), -1);
             exchange.close();
         });
         server.start();
@@ -36,7 +38,7 @@ record Instance(ConfigurableApplicationContext context, HttpServer server) {
                 "eureka.client.service-url.defaultZone", defaultZone));
         LOGGING_SETUP.acquireUninterruptibly();
         spring.addInitializers(context -> LOGGING_SETUP.release());
-        return new Instance(spring.run(), server);
+        return new Instance(spring.run(), server, status);
     }
 
     /** As on SIGTERM, the port closes without waiting for the deregistration. */

@@ -19,6 +19,7 @@ import java.util.concurrent.ConcurrentHashMap;
  * start-pinned DEFAULT_ZONE ID APPLICATION PORT REGISTERS [APPLICATION_TO_CALL...]
  * unpin
  * stop ID
+ * fail ID
  * </pre>
  *
  * <p>A pinned client tries its own {@code DEFAULT_ZONE} in order; see {@link NodeOrder}.
@@ -61,6 +62,7 @@ public final class Main {
                 }
                 case "unpin" -> NodeOrder.unpinAll();
                 case "stop" -> instances.remove(words.get(1)).stop();
+                case "fail" -> instances.get(words.get(1)).status().set(500);
                 default -> throw new IllegalArgumentException("unknown command: " + command);
             }
         }

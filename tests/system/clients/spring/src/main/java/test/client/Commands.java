@@ -44,14 +44,18 @@ class Commands {
 
     private final ObjectProvider<Calls> calls;
 
+    private final Faults faults;
+
     Commands(DiscoveryClient discovery, EurekaClient eureka, EurekaServiceRegistry registry,
-            EurekaRegistration registration, ObservedTransport transport, ObjectProvider<Calls> calls) {
+            EurekaRegistration registration, ObservedTransport transport, ObjectProvider<Calls> calls,
+            Faults faults) {
         this.discovery = discovery;
         this.eureka = eureka;
         this.registry = registry;
         this.registration = registration;
         this.transport = transport;
         this.calls = calls;
+        this.faults = faults;
     }
 
     String answer(List<String> words) {
@@ -72,6 +76,10 @@ class Commands {
             case "fetches" -> Map.of("full", transport.count(RequestType.GetApplications),
                     "delta", transport.count(RequestType.GetDelta));
             case "read" -> read(names.get(0), names.subList(1, names.size())).map(InstanceInfo::getId).toList();
+            case "fault" -> {
+                faults.set(Faults.Fault.valueOf(names.get(0)));
+                yield null;
+            }
             case "status" -> {
                 // The client registers again with it, as it does when the application's health changes.
                 registration.getApplicationInfoManager().setInstanceStatus(InstanceStatus.valueOf(names.get(0)));
