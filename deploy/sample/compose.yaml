@@ -41,7 +41,7 @@ services:
     stop_grace_period: 3m
     # Healthy once it is UP in the registry.
     healthcheck:
-      test: ["CMD-SHELL", "rs-registry get ORDERS \"$$HOSTNAME:orders:8000\" | grep -q ' UP '"]
+      test: ["CMD-SHELL", "rs-registry wait ORDERS \"$$HOSTNAME:orders:8000\" --timeout 0s"]
       interval: 2s
       timeout: 5s
       retries: 30

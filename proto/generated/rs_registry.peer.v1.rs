@@ -537,9 +537,6 @@ pub struct ReadersRequest {
     /// If set, only reports the fetches of these readers, which have no cookie, and `were_sent`.
     #[prost(fixed64, repeated, tag = "6")]
     pub fetches_of: ::prost::alloc::vec::Vec<u64>,
-    /// only readers at one of these IP addresses; empty: all
-    #[prost(string, repeated, tag = "7")]
-    pub addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Reader {

@@ -94,6 +94,7 @@ pub(super) fn row(group: &ScannedApplication<'_>) -> ApplicationRow {
         zones: zones.into_iter().map(|(zone, counts)| (zone.to_owned(), counts)).collect(),
         versions,
         more_versions,
+        min_instances: group.min_instances,
         changed_ms: group.instances.iter().map(|scanned| scanned.registration().last_updated_ms).max(),
     };
     with_history(row, group.history)

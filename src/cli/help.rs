@@ -20,6 +20,7 @@ const COMMAND_GROUPS: [(&str, &[(&str, &str)]); 5] = [
         &[
             ("get", "List applications, instances, changes and more"),
             ("describe", "Explain why an instance is listed or missing"),
+            ("wait", "Wait until an application has enough healthy instances"),
             ("drain", "Take instances out of service, and wait for their callers"),
             ("put-status", "Set or remove a status override"),
             ("delete", "Deregister an instance"),

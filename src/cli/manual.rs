@@ -87,7 +87,7 @@ fn examples(examples: &[Example]) -> Roff {
 /// A description and a command line.
 pub(crate) type Example = (&'static str, &'static str);
 
-const EXAMPLES: [(&str, &[Example]); 45] = [
+const EXAMPLES: [(&str, &[Example]); 46] = [
     (
         "",
         &[
@@ -280,7 +280,15 @@ const EXAMPLES: [(&str, &[Example]); 45] = [
                 "rs-registry put-status ORDERS orders-1 out-of-service --reason \"new disk\"",
             ),
             ("return it to service", "rs-registry put-status ORDERS orders-1 remove"),
+            ("return a whole version to service", "rs-registry put-status ORDERS --match version=1.4 remove"),
         ],
+    ),
+    (
+        "wait",
+        &[(
+            "wait for three instances of a new version",
+            "rs-registry wait ORDERS --match version=1.5 --healthy 3",
+        )],
     ),
     ("delete", &[("deregister an instance whose client has crashed", "rs-registry delete ORDERS orders-1")]),
     (

@@ -138,16 +138,16 @@ fn code_lines(page: &str) -> Vec<String> {
 }
 
 /// The arguments of the `rs-registry` command on this line, if it has a complete one.
-fn command_args(line: &str) -> Option<Vec<&str>> {
+fn command_args(line: &str) -> Option<Vec<String>> {
     let line = if line.starts_with('#') { "" } else { line };
     let end = [" #", " | ", " > ", ";", " &"].iter().filter_map(|end| line.find(end)).min();
     let line = &line[..end.unwrap_or(line.len())];
-    let command_args: Vec<&str> = line.split_whitespace().collect();
+    let command_args: Vec<String> = shlex::Shlex::new(line).collect();
     let is_binary = |word: &str| word.rsplit(['/', '=']).next() == Some("rs-registry");
     let cli = command();
     let begin = command_args
         .windows(2)
-        .position(|pair| is_binary(pair[0]) && cli.find_subcommand(pair[1]).is_some())?;
+        .position(|pair| is_binary(&pair[0]) && cli.find_subcommand(&pair[1]).is_some())?;
     // Skip commands with shell variables or elisions, which cannot be evaluated here.
     (!line.contains(['$', '…'])).then(|| command_args[begin..].to_vec())
 }

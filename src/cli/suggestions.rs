@@ -68,7 +68,7 @@ const COMMAND_SUGGESTIONS: [(&str, &[Suggestion]); 5] = [
             (&["promote"], "cluster promote ID"),
             (&["leave", "force-leave", "forget"], "cluster remove ID"),
             (&["move-leader", "transfer-leader", "step-down", "elect"], "cluster transfer-leader"),
-            (&["wait", "wait-healthy"], "cluster wait-healthy"),
+            (&["wait-healthy"], "cluster wait-healthy"),
             (&["migrate", "sync", "copy", "replicate"], "import"),
             (&["benchmark", "perf", "load", "stress"], "bench renew --urls URL"),
             (&["password", "passwd", "token", "user", "encrypt"], "hash"),

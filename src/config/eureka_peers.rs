@@ -31,6 +31,13 @@ pub struct EurekaPeer {
     pub key_file: Option<PathBuf>,
 }
 
+impl EurekaPeer {
+    /// The first URL without its credentials, which identifies the peer on every node.
+    pub fn name(&self) -> String {
+        self.urls.first().map(ToString::to_string).unwrap_or_default()
+    }
+}
+
 pub type EurekaPeers = ServerList<EurekaPeer>;
 
 /// An `[[eureka_peer]]` table in the config file.

@@ -24,7 +24,7 @@ pub(super) const MAX_LIMIT: usize = 200;
 const GROUPING_WINDOW_MS: i64 = 60_000;
 /// Maximum number of instance IDs or application names listed in a row.
 const MAX_LISTED_NAMES: usize = 20;
-const PARAMETERS: &str = "app, id, zone, who, kind, since, until, causes, deployments, before or limit";
+const PARAMETERS: &str = "app, id, zone, who, kind, since, until, ids, causes, deployments, before or limit";
 
 static KIND_NAMES: LazyLock<String> =
     LazyLock::new(|| format!("{}, gone or alert_ended", EventKind::names().collect::<Vec<_>>().join(", ")));
@@ -44,6 +44,7 @@ pub(crate) struct ChangesQuery {
     /// Whether to group similar events across applications.
     by_cause: bool,
     with_deployments: bool,
+    with_all_ids: bool,
     before: Option<u64>,
     limit: Option<usize>,
 }
@@ -74,6 +75,8 @@ impl ChangesQuery {
                 "kind" => query.add_kind(&value)?,
                 "since" => query.since_ms = Some(parse_time("since", &value, now_ms)?),
                 "until" => query.until_ms = Some(parse_time("until", &value, now_ms)?),
+                "ids" if value == "yes" || value == "no" => query.with_all_ids = value == "yes",
+                "ids" => return Err(invalid("ids", "yes or no")),
                 "causes" if value == "yes" || value == "no" => query.by_cause = value == "yes",
                 "causes" => return Err(invalid("causes", "yes or no")),
                 "deployments" if value == "yes" || value == "no" => query.with_deployments = value == "yes",
@@ -185,6 +188,7 @@ impl Page {
         deployments: &[Deployment],
     ) -> Self {
         let mut rows = RowBuilder::new(query.limit.unwrap_or(DEFAULT_LIMIT));
+        rows.with_all_ids = query.with_all_ids;
         let mut next = None;
         let mut oldest_ms = range.since_ms;
         history.read(range, |event| {
@@ -233,6 +237,7 @@ type GroupKey = (ChangeKind, Option<String>, Option<String>, Option<String>, Cha
 #[derive(Debug, Default)]
 pub(super) struct RowBuilder {
     limit: usize,
+    with_all_ids: bool,
     /// Each row, and the applications that it has counted.
     rows: Vec<(ChangeRow, HashSet<String>)>,
     /// The last row for each key. Earlier ones with that key accept no more events.
@@ -263,7 +268,7 @@ impl RowBuilder {
             match key.as_ref().and_then(|key| self.open_rows.get(key)).copied().filter(is_same_incident) {
                 Some(index) => {
                     let (row, applications) = &mut self.rows[index];
-                    merge(row, applications, event);
+                    merge(row, applications, event, self.with_all_ids);
                     index
                 }
                 None if self.rows.len() == self.limit => return false,
@@ -282,7 +287,7 @@ impl RowBuilder {
     }
 }
 
-fn merge(row: &mut ChangeRow, applications: &mut HashSet<String>, event: &Event) {
+fn merge(row: &mut ChangeRow, applications: &mut HashSet<String>, event: &Event, with_all_ids: bool) {
     row.first_ms = event.at_ms;
     row.instances += 1;
     row.zone.take_if(|zone| *zone != event.zone);
@@ -296,7 +301,7 @@ fn merge(row: &mut ChangeRow, applications: &mut HashSet<String>, event: &Event)
             row.applications.push(event.app.clone());
         }
     }
-    if row.applications.is_empty() && row.ids.len() < MAX_LISTED_NAMES {
+    if row.applications.is_empty() && (with_all_ids || row.ids.len() < MAX_LISTED_NAMES) {
         row.ids.push(event.id.clone());
     }
 }

@@ -161,7 +161,7 @@ fn links(instance: &Instance) -> Vec<(Cow<'static, str>, String)> {
     present.filter(|(_, url)| !url.is_empty()).collect()
 }
 
-/// Lists an instance's newest events, except its initial registrations. `history` is `None` if it is disabled.
+/// Lists an instance's newest events, except its first registration. `history` is `None` if it is disabled.
 pub(crate) fn instance_history(
     history: Option<HistoryReader>,
     key: &InstanceKey,
@@ -171,20 +171,32 @@ pub(crate) fn instance_history(
         return InstanceHistory { since_ms: now_ms, ..InstanceHistory::default() };
     };
     let (mut events, mut more) = (Vec::new(), 0);
+    let mut starts_with_registration = false;
     history.read(EventRange { app: Some(key.app.as_str()), ..EventRange::ALL }, |event| {
-        match instance_event(&event).filter(|_| event.id == key.id.as_str()) {
-            Some(event) if events.len() < MAX_EVENTS => events.push(event),
-            Some(_) => more += 1,
-            None => {}
+        if event.id == key.id.as_str()
+            && let Some(listed) = instance_event(&event)
+        {
+            starts_with_registration = event.kind() == EventKind::Registered;
+            if events.len() < MAX_EVENTS {
+                events.push(listed);
+            } else {
+                more += 1;
+            }
         }
         ControlFlow::Continue(())
     });
+    if starts_with_registration && more > 0 {
+        more -= 1;
+    } else if starts_with_registration {
+        events.pop();
+    }
     InstanceHistory { since_ms: history.since_ms(), events, more, gaps: api_gaps(history.gaps(0, now_ms)) }
 }
 
 fn instance_event(event: &Event) -> Option<InstanceEvent> {
     let diff = event.diff.as_ref().filter(|diff| !diff.new_status.is_empty());
     let what = match event.kind() {
+        EventKind::Registered => "registered",
         EventKind::Expired => "expired",
         EventKind::Cancelled => "cancelled",
         _ if diff?.is_reregistration => "registered_again",

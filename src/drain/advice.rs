@@ -15,6 +15,8 @@ use crate::readers::{DEFAULT_POLL_INTERVAL, ReaderInfo};
 const OVERDUE_GRACE: Duration = Duration::from_secs(1);
 /// The time for a change to reach every node, and for a response to be delivered.
 const DELIVERY_GRACE: Duration = Duration::from_secs(1);
+/// The time for the leader to send a change to a peer, and to commit that it has.
+const PEER_GRACE: Duration = Duration::from_secs(5);
 const MAX_TYPICAL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Adds the pending callers to a progress line.
@@ -22,8 +24,11 @@ pub(crate) fn add(line: &mut DrainStatus, pending: &PendingCallers, timed_out: b
     let listed = pending.readers.iter().take(MAX_LISTED);
     line.behind = Some(listed.map(|(node, reader)| caller(*node, reader, now)).collect());
     line.behind_count = Some(pending.readers.len() + pending.unlisted);
-    let nodes =
-        pending.nodes.iter().map(|(id, left)| UnreportedNode { node_id: *id, left_ms: millis(*left) });
+    let nodes = pending.nodes.iter().map(|(id, left)| UnreportedNode {
+        node_id: *id,
+        left_ms: millis(*left),
+        may_have_stuck_callers: pending.frozen.contains(id),
+    });
     line.unreported_nodes = Some(nodes.collect());
     let advice = advice(pending, timed_out, Duration::from_millis(line.elapsed_ms), now);
     line.advice = Some(advice + &exemption_hint(pending).unwrap_or_default());
@@ -99,6 +104,19 @@ fn advice(pending: &PendingCallers, timed_out: bool, elapsed: Duration, now: Ins
             reader.name()
         );
     }
+    if let Some(node) = pending.frozen.first() {
+        return format!(
+            "Node {node} or the whole cluster is or was unreachable, so callers with Spring's default timeouts may hang \
+             or back off. If every caller has the recommended properties, drain with --known-callers (known_callers=yes \
+             over HTTP)."
+        );
+    }
+    if let Some(peer) = pending.peers.first().filter(|_| timed_out || elapsed > PEER_GRACE) {
+        return format!(
+            "The peer {peer} has not accepted the change: see rs-registry cluster status. If it has no callers, drain \
+             with --peer-wait 0s."
+        );
+    }
     let max_interval = readers().map(interval).max();
     match (max_interval, pending.due(now).filter(|due| *due > now)) {
         (Some(max_interval), _) if timed_out => format!(
@@ -107,6 +125,7 @@ fn advice(pending: &PendingCallers, timed_out: bool, elapsed: Duration, now: Ins
         ),
         (_, Some(due)) if timed_out => format!("Drain again in {}.", seconds(due - now)),
         (_, Some(due)) => format!("All callers should fetch again within {}.", seconds(due - now)),
+        (None, None) if !pending.peers.is_empty() => "Replication usually takes a few seconds.".to_owned(),
         (_, None) => "The callers are about to fetch again.".to_owned(),
     }
 }
@@ -171,6 +190,10 @@ mod tests {
         let restarted = PendingCallers { nodes: vec![(2, 7 * SECOND)], ..PendingCallers::default() };
         assert_eq!(advice_for(&restarted, false), "All callers should fetch again within 7 s.");
         assert_eq!(advice_for(&restarted, true), "Drain again in 7 s.");
+        let frozen = advice_for(&PendingCallers { frozen: [2].into(), ..restarted }, true);
+        assert!(
+            frozen.starts_with("Node 2 ") && frozen.contains("--known-callers") && !frozen.contains("again")
+        );
 
         let mut slow = pending(12, false);
         assert_eq!(exemption_hint(&slow), None);

@@ -4,16 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rs_registry_api::readers::PeerWaitStatus;
-use rs_registry_core::eureka::negotiate::LANE;
 use rs_registry_core::registry::{
     AppName, InstanceKey, MAX_BACKOFF_INTERVALS, PathFault, PathFaultCause, Registry,
 };
-use rs_registry_support::runtime::millis;
 use tokio::time::Instant;
 
-use super::lost_cookies::{self, LostCookies};
-use crate::config::EurekaPeer;
 use crate::peers::Peers;
 use crate::raft::NodeId;
 use crate::readers::{
@@ -33,7 +28,8 @@ pub(crate) struct DrainCallers {
     failover_deadlines: BTreeMap<NodeId, Instant>,
     /// The latest period in which each node was frozen or unreachable.
     freezes: BTreeMap<NodeId, Freeze>,
-    lost_cookies: LostCookies,
+    /// Whether the callers fail over from a frozen node as from a stopped one, so that freezes do not matter.
+    has_known_callers: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -61,11 +57,15 @@ pub(crate) struct PendingCallers {
     pub unlisted: usize,
     /// Nodes whose readers are unknown, with the time left until those readers have fetched again.
     pub nodes: Vec<(NodeId, Duration)>,
+    /// Those of `nodes` that are or were frozen. Their time left can grow, and applies only to Spring's defaults.
+    pub frozen: BTreeSet<NodeId>,
+    /// The Eureka peers and sites that have not accepted the change.
+    pub peers: Vec<String>,
 }
 
 impl PendingCallers {
     pub(crate) fn is_empty(&self) -> bool {
-        self.readers.is_empty() && self.unlisted == 0 && self.nodes.is_empty()
+        self.readers.is_empty() && self.unlisted == 0 && self.nodes.is_empty() && self.peers.is_empty()
     }
 
     /// When the last pending caller is expected to fetch again, if known.
@@ -84,8 +84,13 @@ impl DrainCallers {
             drained_readers: None,
             failover_deadlines: BTreeMap::new(),
             freezes: BTreeMap::new(),
-            lost_cookies: LostCookies::default(),
+            has_known_callers: false,
         }
+    }
+
+    #[must_use]
+    pub(crate) fn with_known_callers(self, has_known_callers: bool) -> Self {
+        Self { has_known_callers, ..self }
     }
 
     /// Adds the freezes that the leader has recorded. A node that has resumed has forgotten the readers that are
@@ -131,23 +136,14 @@ impl DrainCallers {
         query: ReaderQuery,
     ) -> ClusterReaders {
         let all = ReaderQuery { applications: query.applications.clone(), ..ReaderQuery::default() };
-        let matching = peers.readers_behind(readers, query.clone());
-        let mut reported = if self.drained_readers.is_some() || self.drained.is_empty() {
+        let matching = peers.readers_behind(readers, query);
+        let reported = if self.drained_readers.is_some() || self.drained.is_empty() {
             matching.await
         } else {
             let (all, matching) = tokio::join!(peers.readers(readers, all), matching);
             self.identify_drained_readers(&all.behind);
             matching
         };
-        if let Some(index) = query.behind {
-            let late = lost_cookies::late_readers(&reported, Instant::now());
-            if !late.is_empty()
-                && let Some(clients) = peers.readers_like(readers, &late, &query).await
-            {
-                self.lost_cookies.recognize(&clients, Instant::now());
-            }
-            self.lost_cookies.apply(&mut reported, index);
-        }
         self.retain_callers(reported)
     }
 
@@ -182,12 +178,14 @@ impl DrainCallers {
         let mut deadlines = self.failover_deadlines.clone();
         let restarts = restarted.into_iter().map(|(node, remaining)| (node, now + remaining));
         let freezes = self.freezes.iter().map(|(node, freeze)| (*node, freeze.readers_return_at()));
+        let freezes = freezes.filter(|(_, at)| !self.has_known_callers && *at > now);
+        let frozen = freezes.clone().map(|(node, _)| node).collect();
         for (node, at) in restarts.chain(freezes) {
             deadlines.entry(node).and_modify(|existing| *existing = at.max(*existing)).or_insert(at);
         }
         let waiting = deadlines.into_iter().filter(|(_, at)| *at > now);
         let nodes = waiting.map(|(node, at)| (node, at - now)).collect();
-        PendingCallers { readers: behind, unlisted, nodes }
+        PendingCallers { readers: behind, unlisted, nodes, frozen, peers: Vec::new() }
     }
 
     /// Identifies the drained instances among all potential callers, including up-to-date ones. A reader
@@ -213,59 +211,11 @@ impl DrainCallers {
     }
 }
 
-/// The default of `eureka.client.registry-fetch-interval-seconds`.
-const FETCH_INTERVAL: Duration = Duration::from_secs(30);
-/// The default of `eureka.server.response-cache-update-interval-ms`. Remote sites have no such cache.
-const RESPONSE_CACHE_INTERVAL: Duration = Duration::from_secs(30);
-
-/// How long a drain waits for the clients of Eureka peers and other sites. This cluster cannot observe their
-/// reads, so it waits for the worst-case delay under default settings and reports them as unconfirmed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct PeerWait {
-    /// The time until every client of every peer has fetched a change.
-    worst_case: Duration,
-    /// Measured from the start of the drain. The settle time follows it.
-    pub duration: Duration,
-}
-
-impl PeerWait {
-    /// Returns `None` without peers. The wait never exceeds `timeout`, so a drain still ends within its timeout plus
-    /// its settle time, which is what termination grace periods are sized for.
-    pub(crate) fn new(peers: &[EurekaPeer], requested: Option<Duration>, timeout: Duration) -> Option<Self> {
-        let worst_case = peers.iter().map(worst_case).max()?;
-        Some(Self { worst_case, duration: requested.unwrap_or(worst_case).min(timeout) })
-    }
-
-    /// The `peers` field of a response.
-    pub(crate) fn status(self, elapsed: Duration) -> PeerWaitStatus {
-        let warning = if self.duration < self.worst_case {
-            "clients of Eureka peers and other sites are not covered: the wait is shorter than their worst \
-             case"
-        } else {
-            "clients of Eureka peers and other sites are not confirmed: the wait assumes default intervals \
-             and working replication"
-        };
-        PeerWaitStatus {
-            worst_case_ms: millis(self.worst_case),
-            wait_ms: millis(self.duration),
-            left_ms: millis(self.duration.saturating_sub(elapsed)),
-            warning: warning.to_owned(),
-        }
-    }
-}
-
-fn worst_case(peer: &EurekaPeer) -> Duration {
-    // Only another rs-registry cluster accepts a lane in its URL.
-    let is_site = peer.urls.iter().all(|url| url.path().split('/').any(|segment| segment.starts_with(LANE)));
-    if is_site { FETCH_INTERVAL } else { RESPONSE_CACHE_INTERVAL + FETCH_INTERVAL }
-}
-
 #[cfg(test)]
 mod tests {
     use rs_registry_testkit::arbitrary::key_of;
 
     use super::*;
-    use crate::config::EurekaPeers;
     use crate::readers::Interest;
 
     const INTERVAL: Duration = Duration::from_secs(10);
@@ -336,6 +286,12 @@ mod tests {
         assert_eq!(secs_until_done(&[long_freeze], ClusterReaders::default), Some(510));
         assert_eq!(secs_until_done(&[fault(Some(80_000))], ClusterReaders::default), Some(40));
         assert_eq!(secs_until_done(&[fault(Some(2000))], ClusterReaders::default), Some(0));
+
+        let mut known = DrainCallers::new([key_of("ORDERS", "o-1")]).with_known_callers(true);
+        known.record_faults(&[fault(None)], 1, 200_000, start);
+        let done =
+            (0..1000).find(|secs| known.check(frozen(), start + Duration::from_secs(*secs)).is_empty());
+        assert_eq!(done, Some((DEFAULT_POLL_INTERVAL + FAILOVER_TIME).as_secs()), "as for a stopped node");
     }
 
     fn ids(callers: &DrainCallers, behind: &[(NodeId, ReaderInfo)]) -> Vec<u64> {
@@ -391,25 +347,5 @@ mod tests {
         let mut callers = DrainCallers::new([key_of("ORDERS", "o-1")]);
         assert_eq!(callers.check(reported, start).nodes, [(2, INTERVAL)]);
         assert!(callers.check(ClusterReaders::default(), start).is_empty());
-    }
-
-    fn wait_secs(urls: &str, requested: Option<u64>, timeout: u64) -> u64 {
-        let peers: EurekaPeers = urls.parse().expect("URLs");
-        let wait = PeerWait::new(&peers, requested.map(Duration::from_secs), Duration::from_secs(timeout));
-        wait.expect("peers").duration.as_secs()
-    }
-
-    #[test]
-    fn the_slowest_peer_determines_the_wait() {
-        assert_eq!(PeerWait::new(&[], Some(FETCH_INTERVAL), FETCH_INTERVAL), None);
-        assert_eq!(wait_secs("http://us/eureka/lane-eu/", None, 120), 30);
-        assert_eq!(wait_secs("http://us/eureka/lane-eu/,http://lane-1/eureka", None, 120), 60);
-    }
-
-    #[test]
-    fn the_wait_is_configurable_and_capped_by_the_timeout() {
-        assert_eq!(wait_secs("http://eureka", Some(0), 120), 0);
-        assert_eq!(wait_secs("http://eureka", Some(90), 120), 90);
-        assert_eq!(wait_secs("http://eureka", None, 10), 10);
     }
 }

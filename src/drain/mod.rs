@@ -3,14 +3,17 @@
 
 pub(crate) mod advice;
 mod callers;
-mod lost_cookies;
+pub(crate) mod guard;
+mod peers;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 pub(crate) use callers::DrainCallers;
-use callers::{PeerWait, PendingCallers};
+use callers::PendingCallers;
 use futures_util::FutureExt;
+use guard::{TakeOutError, WRITE_BATCH_SIZE};
+use peers::PeerWait;
 use rs_registry_api::readers::{DRAIN_INTERRUPTED_REASON, DRAIN_TIMED_OUT_REASON};
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{
@@ -40,8 +43,6 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Interval between checks for interruption while a drain waits for client-side caches to expire.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// Maximum number of instances per log entry.
-const WRITE_BATCH_SIZE: usize = 500;
 /// `FinishDrain` is retried in case the leader has just failed.
 const FINISH_ATTEMPTS: usize = 3;
 
@@ -64,6 +65,15 @@ impl DrainContext {
     ) -> Result<CommittedBatch, ProposeError> {
         self.writes.commit(requester, commands, WriteMode::Batch).await
     }
+}
+
+/// What a request for a drain says about its risks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct DrainPolicy {
+    /// Whether to reject the drain if an application cannot spare the instances.
+    pub keeps_minimum: bool,
+    /// Whether every caller leaves a frozen node within seconds, and never backs off.
+    pub has_known_callers: bool,
 }
 
 /// How long a drain waits in each phase.
@@ -134,12 +144,13 @@ impl Drain {
         requester: &Requester,
         keys: Vec<InstanceKey>,
         timeouts: DrainTimeouts,
-    ) -> Result<Self, ProposeError> {
+        policy: DrainPolicy,
+    ) -> Result<Self, TakeOutError> {
         let permit = context.permits.clone().try_acquire_owned().map_err(|_| ProposeError::Overloaded)?;
         let mut drain = Self {
             context: context.clone(),
             requester: requester.clone(),
-            callers: DrainCallers::new(keys.iter().cloned()),
+            callers: DrainCallers::new(keys.iter().cloned()).with_known_callers(policy.has_known_callers),
             keys,
             missing: Vec::new(),
             timeouts: DrainTimeouts { settle: timeouts.settle.max(MIN_SETTLE), ..timeouts },
@@ -151,7 +162,7 @@ impl Drain {
             ends_with_registration: None,
             _permit: permit,
         };
-        drain.take_out_of_service().await?;
+        drain.take_out_of_service(policy.keeps_minimum).await?;
         // That write has just advanced the log time.
         context.node.state_machine.with_registry(|registry| {
             drain.callers.record_faults(
@@ -161,28 +172,44 @@ impl Drain {
                 Instant::now(),
             );
         });
-        drain.peer_wait =
-            PeerWait::new(&context.node.config.eureka_peer, timeouts.peer_wait, timeouts.timeout)
-                .filter(|_| drain.has_replicated_instance());
+        drain.peer_wait = drain.last_replicated_change_ms().and_then(|changed_ms| {
+            PeerWait::new(&context.node.config.eureka_peer, changed_ms, timeouts.peer_wait, timeouts.timeout)
+        });
         Ok(drain)
     }
 
-    /// Instances in lanes are not sent to peers.
-    fn has_replicated_instance(&self) -> bool {
-        self.keys.iter().any(|key| {
-            let lane = |registry: &Registry| LaneApp::from_instance(&key.app, &registry.get(key)?.instance);
-            self.context.node.state_machine.with_registry(lane).is_none()
-        })
+    /// The log time by which all replicated instances were out of service. Instances in lanes are not sent to peers.
+    fn last_replicated_change_ms(&self) -> Option<i64> {
+        let changed_ms = |key: &InstanceKey| {
+            let registration =
+                self.context.node.state_machine.with_registry(|registry| registry.get(key).cloned())?;
+            if LaneApp::from_instance(&key.app, &registration.instance).is_some() {
+                return None;
+            }
+            // Either time can be that of a later write that changed nothing, and that peers therefore never get.
+            let overridden_ms =
+                registration.override_origin.as_ref().map_or(i64::MAX, |origin| origin.since_ms);
+            Some(overridden_ms.min(registration.last_updated_ms))
+        };
+        self.keys.iter().filter_map(changed_ms).max()
     }
 
-    async fn take_out_of_service(&mut self) -> Result<(), ProposeError> {
+    async fn take_out_of_service(&mut self, keeps_minimum: bool) -> Result<(), TakeOutError> {
         let mut registered = Vec::with_capacity(self.keys.len());
-        for keys in self.keys.chunks(WRITE_BATCH_SIZE) {
+        let requested = self.keys.clone();
+        for (keys, guarded) in guard::batches(&requested, keeps_minimum) {
             let mut commands: Vec<Command> =
                 keys.iter().filter_map(|key| self.replace_imported_override(key)).collect();
             let replaced = commands.len();
             commands.extend(keys.iter().map(|key| Command::StartDrain { key: key.clone() }));
-            let written = self.context.commit(&self.requester, &commands).await?;
+            let written = match self.context.commit_guarded(&self.requester, guarded, commands).await {
+                Err(rejection @ TakeOutError::BelowMinimum(_)) => {
+                    // The others may belong to another drain, which this one must not finish.
+                    self.keys = registered;
+                    return Err(rejection);
+                }
+                written => written?,
+            };
             self.index = written.log_index;
             for (key, outcome) in keys.iter().zip(written.outcomes.into_iter().skip(replaced)) {
                 let found = if outcome == CommandOutcome::Done { &mut registered } else { &mut self.missing };
@@ -263,10 +290,17 @@ impl Drain {
         };
         let found = self.callers.query(&self.context.node.peers, &self.context.node.readers, query).await;
         let now = Instant::now();
-        let behind = self.callers.check(found, now);
+        let mut behind = self.callers.check(found, now);
+        if let Some(wait) = &mut self.peer_wait {
+            let progress =
+                self.context.node.state_machine.with_registry(|registry| registry.peer_progress().clone());
+            wait.record(&progress, now - self.start);
+            behind.peers.clone_from(&wait.unaccepted);
+        }
         self.due = behind.due(now);
         if behind.is_empty() {
-            let peers_done = self.start + self.peer_wait.map_or(Duration::ZERO, |wait| wait.duration);
+            let peers_done =
+                self.start + self.peer_wait.as_ref().map_or(Duration::ZERO, PeerWait::ends_after);
             let until = now.max(peers_done) + self.timeouts.settle;
             self.phase = DrainPhase::Settling { until };
             DrainProgress::Settling { remaining: until - now }

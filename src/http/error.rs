@@ -12,6 +12,7 @@ use rs_registry_core::registry::{
 };
 
 use crate::auth::Forbidden;
+use crate::drain::guard::{BelowMinimum, TakeOutError};
 use crate::http::eureka::register::DeniedAddressError;
 use crate::http::path::PathError;
 use crate::http::rejection::with_reason;
@@ -54,6 +55,8 @@ pub enum HttpError {
          put-status APP INSTANCE remove"
     )]
     TooManyOverrides,
+    #[error(transparent)]
+    BelowMinimum(BelowMinimum),
     /// Not a 5xx, which would let one client make a proxy eject every node.
     #[error(transparent)]
     QuotaExceeded(#[from] QuotaExceeded),
@@ -77,6 +80,15 @@ pub enum HttpError {
     ProposalFailed(#[from] ProposeError),
     #[error(transparent)]
     AddressRejected(#[from] DeniedAddressError),
+}
+
+impl From<TakeOutError> for HttpError {
+    fn from(error: TakeOutError) -> Self {
+        match error {
+            TakeOutError::Propose(error) => error.into(),
+            TakeOutError::BelowMinimum(rejection) => Self::BelowMinimum(rejection),
+        }
+    }
 }
 
 impl IntoResponse for HttpError {
@@ -115,7 +127,9 @@ impl HttpError {
                 text(StatusCode::BAD_REQUEST, format.media_type(), rejection.to_string())
             }
             HttpError::TooLarge => with_message(StatusCode::PAYLOAD_TOO_LARGE),
-            HttpError::TooManyOverrides | HttpError::QuotaExceeded(_) => with_message(StatusCode::CONFLICT),
+            HttpError::TooManyOverrides | HttpError::BelowMinimum(_) | HttpError::QuotaExceeded(_) => {
+                with_message(StatusCode::CONFLICT)
+            }
             HttpError::Forbidden(_) => with_message(StatusCode::FORBIDDEN),
             HttpError::IncompleteBody => empty(StatusCode::REQUEST_TIMEOUT),
             HttpError::ProposalFailed(_)
@@ -188,6 +202,7 @@ fn valid_values(parameter: &str) -> &'static str {
         "reason" => "a string of at most 300 bytes",
         "until" => "removed, or a duration of up to 365d, such as 2h",
         "wait" => "readers, together with value=OUT_OF_SERVICE",
+        "keep_minimum" | "known_callers" => "yes or no",
         "settle" | "timeout" | "peer_wait" => "a duration of up to 60m, such as 900ms or 40s",
         _ => "UP, DOWN, STARTING, OUT_OF_SERVICE or UNKNOWN, in uppercase",
     }

@@ -5,6 +5,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use axum::http::{HeaderMap, HeaderName, header};
+use rs_registry_api::InstanceRef;
+use rs_registry_api::readers::MAX_DRAIN_INSTANCES;
 use rs_registry_core::eureka::{WireFormat, check_dirty_time, response_format};
 use rs_registry_core::registry::{AppName, InstanceId, InstanceKey, MAX_REASON_BYTES, Origin, Status};
 
@@ -94,6 +96,15 @@ impl<'a> QueryParameters<'a> {
         };
         Status::from_exact(&value).map(Some).ok_or(HttpError::BadParameter(name))
     }
+
+    /// A parameter that is `yes` or, by default, `no`.
+    pub fn flag(&self, name: &'static str) -> Result<bool, HttpError> {
+        match self.first(name).as_deref() {
+            None | Some("no") => Ok(false),
+            Some("yes") => Ok(true),
+            Some(_) => Err(HttpError::BadParameter(name)),
+        }
+    }
 }
 
 /// Trims a reason and checks its length. A blank reason is `None`.
@@ -107,6 +118,18 @@ pub(crate) fn reason(raw: Option<&str>) -> Result<Option<Arc<str>>, HttpError> {
 
 pub(crate) fn key(app: &str, id: &str) -> Result<InstanceKey, HttpError> {
     Ok(InstanceKey::new(AppName::parse(app)?, InstanceId::parse(id)?))
+}
+
+/// The distinct instances in a request body, sorted.
+pub(crate) fn instance_keys(instances: &[InstanceRef]) -> Result<Vec<InstanceKey>, HttpError> {
+    if instances.len() > MAX_DRAIN_INSTANCES {
+        return Err(HttpError::TooLarge);
+    }
+    let keys = instances.iter().map(|instance| key(&instance.app, &instance.id));
+    let mut keys = keys.collect::<Result<Vec<InstanceKey>, _>>()?;
+    keys.sort_unstable();
+    keys.dedup();
+    Ok(keys)
 }
 
 /// Whether the request comes from a client or is replicated by a Eureka peer.

@@ -8,6 +8,7 @@ use rs_registry_support::metrics::RouteLabel as Label;
 use crate::dashboard::ASSETS;
 use crate::http::admin::{
     self, alerts, backup, cluster, dashboard, health_checks, history, listings, metrics, prometheus, sign_in,
+    statuses,
 };
 use crate::http::eureka::{instance, read, register, replication};
 use crate::http::path::{MAX_SEGMENTS, segments};
@@ -104,6 +105,7 @@ fn registry_api() -> Vec<Route> {
         route("/api/overrides", Operations).get(listings::overrides, Label::Instances, Listing),
         route("/api/readers", Operations).get(listings::readers, Label::Readers, Direct),
         route("/api/drains", Registry).post(drain::drain, Label::SetStatus, Direct),
+        route("/api/statuses", Registry).post(statuses::set_statuses, Label::SetStatus, Direct),
         route("/api/watch", Registry).get(watchers::watch, Label::Watch, Watch).session(SessionUse::Stream),
         route("/api/prometheus", Registry).get(prometheus::prometheus, Label::Prometheus, Listing),
     ]

@@ -47,15 +47,6 @@ pub struct ClusterReaders {
     pub undecided: BTreeSet<ReaderId>,
 }
 
-/// All that the nodes know about the clients at some addresses.
-#[derive(Debug, Clone, Default)]
-pub struct ReadersAtAddresses {
-    /// A reader is listed once for each node that tracks it.
-    pub readers: Vec<ReaderInfo>,
-    /// The fetches that had no cookie, and whose own cookie has not been returned.
-    pub without_cookie: Vec<ReaderFetches>,
-}
-
 /// What all nodes know about some readers.
 #[derive(Default)]
 struct Deliveries {
@@ -194,32 +185,6 @@ impl Peers {
         })
     }
 
-    /// Looks up the clients that share an address and an agent with one of these readers. Returns `None` if a node may
-    /// have left out any. The indexes count for `query`.
-    pub async fn readers_like(
-        &self,
-        tracker: &Arc<ReaderTracker>,
-        readers: &[&ReaderInfo],
-        query: &ReaderQuery,
-    ) -> Option<ReadersAtAddresses> {
-        let addresses = readers.iter().map(|reader| reader.address).collect();
-        let listed = self.readers(tracker, ReaderQuery { addresses, ..ReaderQuery::default() }).await;
-        if !listed.unresponsive.is_empty()
-            || !listed.restarted.is_empty()
-            || listed.total > listed.behind.len()
-        {
-            return None;
-        }
-        // The fetches are collected last, so that the sender of each is among the readers, unless it had expired.
-        let ids: BTreeSet<u64> = readers.iter().map(|reader| reader.id_by_address().to_u64()).collect();
-        let request = ReadersRequest { fetches_of: ids.into_iter().collect(), ..to_request(query) };
-        let deliveries = self.deliveries(tracker, request, &listed).await;
-        deliveries.unresponsive.is_empty().then(|| ReadersAtAddresses {
-            readers: listed.behind.into_iter().map(|(_, reader)| reader).collect(),
-            without_cookie: deliveries.fetches.into_iter().map(|(_, part)| part).collect(),
-        })
-    }
-
     /// Sends a request about particular readers to the nodes that have just responded.
     async fn deliveries(
         &self,
@@ -295,11 +260,9 @@ async fn fetch_readers(connection: &PeerConnection, request: ReadersRequest) -> 
 /// Handles a peer's `Readers` RPC.
 pub fn handle_readers_request(local_readers: &ReaderTracker, request: ReadersRequest) -> ReadersResponse {
     let now = Instant::now();
-    let ReadersRequest { behind, name, applications, mut were_sent, drained, fetches_of, addresses } =
-        request;
+    let ReadersRequest { behind, name, applications, mut were_sent, drained, fetches_of } = request;
     let drained = drained.into_iter().filter_map(to_key).collect();
-    let addresses = addresses.iter().filter_map(|address| address.parse().ok()).collect();
-    let query = ReaderQuery { behind, name, applications, drained, addresses };
+    let query = ReaderQuery { behind, name, applications, drained };
     if !were_sent.is_empty() || !fetches_of.is_empty() {
         let index = local_readers.required_index(&query);
         were_sent.retain(|id| has_received_index(local_readers, *id, index));

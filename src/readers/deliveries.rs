@@ -42,7 +42,7 @@ pub struct BulkRequest {
 pub struct DeliveryHistory {
     /// It needs no further repeats of the changes up to this log index.
     pub received_until: Option<u64>,
-    /// It may have the cookie of a full fetch, but has not received all of its body.
+    /// It may have the cookie of a full fetch, without having received all of its body.
     pub has_unfinished_full_fetch: bool,
 }
 
@@ -71,7 +71,7 @@ pub(crate) struct DeliveryChain {
     whole_requested_at: Option<Tick>,
     /// The time from which the next backstop is due.
     whole_sent_at: Option<Tick>,
-    has_unfinished_full_fetch: bool,
+    ends_with_full_fetch: bool,
     /// Closed once the latest request, if it is a full fetch, is delivered or aborted.
     full_fetch_end: Option<watch::Receiver<()>>,
 }
@@ -79,9 +79,11 @@ pub(crate) struct DeliveryChain {
 impl DeliveryChain {
     /// Also returns the request's serial number.
     pub(crate) fn begin(&mut self, request: BulkRequest, now: Tick) -> (u8, DeliveryHistory) {
+        // The socket can accept a body that never arrives. Spring then keeps the cookie, and is late for its next poll.
+        let may_be_lost = self.expected_version.is_none() || request.has_missed_poll;
         let is_unbroken =
             self.expected_version.take() == Some(request.version) && self.path_hash == request.path_hash;
-        let was_unfinished = replace(&mut self.has_unfinished_full_fetch, request.is_full_fetch);
+        let was_unfinished = replace(&mut self.ends_with_full_fetch, request.is_full_fetch) && may_be_lost;
         let previous_request = self.requested_at.replace(now);
         let polls_often = previous_request.is_some_and(|at| now.since(at) <= MAX_CONGESTED_POLL_INTERVAL);
         self.full_fetch_end = None;
@@ -104,6 +106,10 @@ impl DeliveryChain {
         let (in_flight, end) = watch::channel(());
         self.full_fetch_end = Some(end);
         in_flight
+    }
+
+    pub(crate) fn ends_with_full_fetch(&self) -> bool {
+        self.ends_with_full_fetch
     }
 
     pub(crate) fn full_fetch_end(&self) -> Option<watch::Receiver<()>> {
@@ -129,7 +135,6 @@ impl DeliveryChain {
             return;
         }
         self.expected_version = Some(response.version);
-        self.has_unfinished_full_fetch = false;
         self.full_fetch_end = None;
         if response.counts_as_repeat {
             self.indexes.rotate_left(1);

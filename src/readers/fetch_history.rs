@@ -237,6 +237,12 @@ impl FetchHistory {
         Some(if is_measured { estimate } else { estimate.min(DEFAULT_FETCH_INTERVAL) })
     }
 
+    /// The shortest time between two retained fetches of a single process.
+    pub(crate) fn shortest_interval(&self) -> Option<Duration> {
+        let gaps = self.0.array_windows().map(|[older, newer]| newer.started.since(older.started));
+        Some(gaps.min()?.max(MIN_INTERVAL))
+    }
+
     /// The number of most recent fetches that includes at least one from every process.
     fn covering_fetches(&self, identified_by: IdentifiedBy) -> usize {
         match identified_by {

@@ -1,7 +1,6 @@
 //! Reader descriptions and queries for the API and the CLI.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -80,8 +79,6 @@ pub struct ReaderQuery {
     pub applications: Vec<String>,
     /// While the node shows a provisional change of one of these instances, all of its readers are behind.
     pub drained: Vec<InstanceKey>,
-    /// Only readers at one of these addresses. Empty matches all.
-    pub addresses: BTreeSet<IpAddr>,
 }
 
 /// The result of a [`ReaderQuery`].
@@ -100,13 +97,8 @@ impl ReaderQuery {
                 names.split('+').any(|name| self.applications.iter().any(|application| application == name))
             }
         };
-        self.matches_address(reader.address)
-            && (self.name.is_empty() || reader.reads_by_name(&self.name))
+        (self.name.is_empty() || reader.reads_by_name(&self.name))
             && (self.applications.is_empty() || reader.interests.iter().any(may_call))
-    }
-
-    pub(super) fn matches_address(&self, address: IpAddr) -> bool {
-        self.addresses.is_empty() || self.addresses.contains(&address)
     }
 }
 

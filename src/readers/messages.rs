@@ -17,7 +17,6 @@ pub(super) fn to_request(query: &ReaderQuery) -> ReadersRequest {
         name: query.name.clone(),
         applications: query.applications.clone(),
         drained: query.drained.iter().map(to_instance).collect(),
-        addresses: query.addresses.iter().map(ToString::to_string).collect(),
         ..ReadersRequest::default()
     }
 }

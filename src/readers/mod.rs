@@ -17,15 +17,12 @@ mod subscribers;
 #[cfg(test)]
 mod tests;
 
-use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use address_index::{AddressIndex, InstancesByAddress};
 pub(crate) use cluster::publish_max_poll_interval;
-pub use cluster::{
-    ClusterReaders, DEFAULT_POLL_INTERVAL, FAILOVER_TIME, ReadersAtAddresses, handle_readers_request,
-};
+pub use cluster::{ClusterReaders, DEFAULT_POLL_INTERVAL, FAILOVER_TIME, handle_readers_request};
 pub use combined::ReaderFetches;
 pub use deliveries::{BulkRequest, BulkResponse, DeliveryHistory};
 pub use fetch_history::Fetch;
@@ -193,8 +190,7 @@ impl ReaderTracker {
 
     /// Returns the active readers that match a query.
     pub fn select(&self, query: &ReaderQuery, now: Instant) -> ReaderSelection {
-        let mut readers =
-            self.behind_at(|address| query.matches_address(address), self.required_index(query), now);
+        let mut readers = self.behind(self.required_index(query), now);
         readers.retain(|reader| query.matches(reader));
         readers.sort_by_key(|reader| (reader.instances.is_empty(), reader.name()));
         let total = readers.len();
@@ -214,11 +210,7 @@ impl ReaderTracker {
     /// Returns the active readers that have not received `index`. May scan all instances, so call it from a
     /// blocking thread.
     pub fn behind(&self, index: u64, now: Instant) -> Vec<ReaderInfo> {
-        self.behind_at(|_| true, index, now)
-    }
-
-    fn behind_at(&self, is_wanted: impl Fn(IpAddr) -> bool, index: u64, now: Instant) -> Vec<ReaderInfo> {
-        let candidates = self.candidates(is_wanted, index, now);
+        let candidates = self.candidates(index, now);
         if candidates.is_empty() && self.subscribers.is_empty(now) {
             return Vec::new();
         }
@@ -232,19 +224,11 @@ impl ReaderTracker {
 
     /// Clones every reader that could be active and behind. The exact check needs an address lookup, which
     /// runs outside the shard locks.
-    fn candidates(
-        &self,
-        is_wanted: impl Fn(IpAddr) -> bool,
-        index: u64,
-        now: Instant,
-    ) -> Vec<(ReaderId, TrackedReader)> {
+    fn candidates(&self, index: u64, now: Instant) -> Vec<(ReaderId, TrackedReader)> {
         let now = tick_at(self.start, now);
         let may_be_behind = |reader: &TrackedReader| {
             let identified_by = reader.identified_by(usize::MAX);
-            is_wanted(reader.address)
-                && reader
-                    .active_interests(usize::MAX, now)
-                    .any(|read| read.history.index(identified_by) < index)
+            reader.active_interests(usize::MAX, now).any(|read| read.history.index(identified_by) < index)
         };
         // Readers only move from their address to a cookie. One that the first pass misses is found by the second,
         // once its move is complete.

@@ -55,6 +55,8 @@ pub(crate) struct TrackedReader {
     /// The newest cookie, which the client may return before its response counts as delivered.
     last_offer: Option<CookieOffer>,
     unreturned_offers: u8,
+    /// The reads without a cookie that are in flight or were aborted.
+    undelivered_reads: u8,
     /// Stored inline, because most clients have a single interest.
     first: InterestState,
     /// Only for a client with a cookie.
@@ -142,6 +144,7 @@ impl ReaderShard {
             is_tool: true,
             last_offer: None,
             unreturned_offers: 0,
+            undelivered_reads: 0,
             first: previous.unwrap_or_else(|| InterestState::new(request)),
             others: Vec::new(),
             deliveries: None,
@@ -167,7 +170,9 @@ impl ReaderShard {
         }
         existing.unreturned_offers = 0;
         self.fetches -= usize::from(read.is_some());
-        if existing.fetches() == 0 {
+        // Another client at this address may be in its first fetch.
+        let has_other_read = existing.undelivered_reads > u8::from(read.is_none());
+        if existing.fetches() == 0 && !has_other_read {
             self.remove(reader);
         }
         read
@@ -177,6 +182,7 @@ impl ReaderShard {
     pub(crate) fn deliver(&mut self, slot: &ReadSlot, started: Tick, ended: Tick, index: u64) {
         let has_capacity = self.fetches < FETCHES_PER_INTEREST * self.capacity;
         let Some(reader) = self.readers.get_mut(&slot.reader) else { return };
+        reader.undelivered_reads = reader.undelivered_reads.saturating_sub(1);
         let identified_by = reader.identified_by(0);
         let read = match slot.interest {
             0 => Some(&mut reader.first),
@@ -205,7 +211,13 @@ impl ReaderShard {
         let Some(tracked) = self.get(reader) else { return Some(IDLE_TIMEOUT) };
         // Other reads follow the application's calls rather than a timer.
         let polled = tracked.reads().find(|read| read.is_cached).unwrap_or(&tracked.first);
-        let interval = polled.history.interval(IdentifiedBy::Cookie).unwrap_or(DEFAULT_FETCH_INTERVAL);
+        // A full fetch often follows an absence, which inflates the usual estimate.
+        let interval = if tracked.deliveries().is_some_and(DeliveryChain::ends_with_full_fetch) {
+            polled.history.shortest_interval()
+        } else {
+            polled.history.interval(IdentifiedBy::Cookie)
+        };
+        let interval = interval.unwrap_or(DEFAULT_FETCH_INTERVAL);
         let idle_time = now.since(polled.last);
         (idle_time > interval + MIN_POLL_TOLERANCE.max(interval / 2)).then_some(idle_time)
     }
@@ -288,6 +300,7 @@ impl TrackedReader {
             is_tool: false,
             last_offer: None,
             unreturned_offers: 0,
+            undelivered_reads: 0,
             first: reads.next()?,
             deliveries: None,
             others: reads.collect(),
@@ -359,6 +372,10 @@ impl TrackedReader {
 
     fn begin(&mut self, reader: ReaderId, request: &ReadRequest<'_>, has_capacity: bool) -> ReadSlot {
         self.is_tool &= request.cache_behavior == CacheBehavior::NoCache;
+        if !self.has_cookie {
+            let is_new_period = request.started.since(self.last()) > 2 * DEFAULT_FETCH_INTERVAL;
+            self.undelivered_reads = if is_new_period { 1 } else { self.undelivered_reads.saturating_add(1) };
+        }
         let wants_cookie = !self.has_cookie && self.unreturned_offers < MAX_UNRETURNED_OFFERS;
         ReadSlot {
             reader,

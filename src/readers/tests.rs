@@ -55,6 +55,21 @@ fn names(found: &[ReaderInfo]) -> Vec<String> {
 }
 
 #[test]
+fn first_fetch_counts_although_a_sibling_returns_its_cookie_meanwhile() {
+    let (readers, start) = readers();
+    let new_client = requester("10.0.0.9", None);
+    let slow = readers.begin(new_client, Interest::Everything, CacheBehavior::FillsCache, start);
+    let cookie = read_with(&readers, new_client, CacheBehavior::FillsCache, 5, start);
+    read(&readers, requester("10.0.0.9", cookie), 6, start + SECOND);
+    assert_eq!(readers.behind(6, start + SECOND).len(), 1);
+    let cookie = slow.new_cookie();
+    slow.delivered(5, start + 2 * SECOND);
+    assert_eq!(readers.behind(6, start + 2 * SECOND).len(), 1);
+    read(&readers, requester("10.0.0.9", cookie), 6, start + 3 * SECOND);
+    assert!(readers.behind(6, start + 3 * SECOND).is_empty());
+}
+
+#[test]
 fn client_with_cookie_is_one_reader() {
     let (readers, start) = readers();
     let cookie = read(&readers, requester("10.0.0.9", None), 5, start);

@@ -152,7 +152,7 @@ fn drain_waits_for_readers_and_is_cleared_by_registration() {
         args.iter().chain(extra_args).map(|word| (*word).to_owned()).collect()
     };
     let rejected = run_err(&drain(&["ORDERS", "o-2"]));
-    assert!(rejected.contains("draining would leave ORDERS with no UP instance"), "{rejected}");
+    assert!(rejected.contains("draining would leave ORDERS with no healthy instance"), "{rejected}");
     assert_eq!(status(&Document::new("ORDERS", "o-2"), addr), "UP");
     assert!(run_err(&drain(&["ORDERS", "o-9"])).contains("instance o-9 not found in ORDERS"));
     run_ok(&drain(&["ORDERS", "o-2", "--force"]));
@@ -191,7 +191,7 @@ fn only_instances_that_send_heartbeats_need_force() {
         assert_eq!(document.register().expect(addr).status, 204);
     }
     let drain_zone = ["drain", "--match", "zone=a", urls.as_str()];
-    assert!(run_err(&drain_zone).contains("would leave DEAD, LIVE with"));
+    assert!(run_err(&drain_zone).contains("would leave DEAD with no healthy instance, and LIVE with"));
     until("the instance is missing heartbeats", || {
         let page = Request::get("/api/instances?status=SILENT").expect(addr);
         if page.value()["matched"] == 1 { Ok(()) } else { Err(page.text()) }

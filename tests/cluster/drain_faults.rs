@@ -165,10 +165,10 @@ fn a_drain_waits_for_peers_until_its_timeout() {
     for (path, worst_case_ms) in [("/eureka", 60_000), ("/eureka/lane-eu", 30_000)] {
         let (cluster, _peer) = with_peer(path);
         let addr = cluster.addrs()[0];
-        let response = drain(&register(addr), "&settle=1s&timeout=2s").expect(addr);
+        let response = drain(&register(addr), "&settle=1s&timeout=6s").expect(addr);
         let body = response.value();
         assert_eq!(response.status, 200, "{body}");
-        assert!(body["elapsed_ms"].as_u64() >= Some(3000), "{body}");
+        assert!(body["elapsed_ms"].as_u64() >= Some(7000), "{body}");
         assert_eq!(body["peers"]["worst_case_ms"], worst_case_ms, "{body}");
         assert!(response.text().contains("not covered"), "{body}");
     }
@@ -186,6 +186,52 @@ fn the_command_waits_for_peers_and_reports_a_short_wait() {
     assert!((Duration::from_secs(2)..Duration::from_secs(60)).contains(&start.elapsed()), "{stderr}");
     assert!(stderr.contains("not covered: they may need 60 s") && stderr.contains("to 2 s"), "{stderr}");
     assert!(String::from_utf8_lossy(&output.stdout).contains("this cluster's callers"));
+}
+
+#[test]
+fn a_drain_fails_until_the_peer_has_accepted_the_change() {
+    let (cluster, mut peer) = with_peer("/eureka");
+    let addr = cluster.addrs()[0];
+    let old = register(addr);
+    peer.nodes[0].kill();
+    let urls = format!("--urls=http://{addr}");
+    let command =
+        |options: [&str; 2]| run(&[&["drain", "ORDERS", "o-1", "--settle=0s", &urls][..], &options].concat());
+    let output = command(["--peer-wait=1s", "--timeout=5s"]);
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{stderr}");
+    assert!(stderr.contains(&peer.addrs()[0].to_string()) && stderr.contains("--peer-wait 0s"), "{stderr}");
+    assert!(command(["--peer-wait=0s", "--timeout=5s"]).status.success());
+
+    peer.nodes[0].start();
+    assert!(command(["--peer-wait=1s", "--timeout=60s"]).status.success());
+    assert_eq!(status(&old, peer.addrs()[0]), "OUT_OF_SERVICE");
+}
+
+#[test]
+fn a_frozen_node_blocks_a_drain_unless_the_callers_are_known() {
+    let mut cluster = Cluster::start(3);
+    let frozen = cluster.follower();
+    let addr = cluster.addrs()[cluster.leader()];
+    register(addr);
+    let reader = PollingReader::start(&[addr], Duration::from_secs(1));
+    wait_for_reader_interval(&cluster, |_| true);
+    cluster.nodes[frozen].pause();
+    cluster.nodes[frozen].wait_until_frozen();
+    let urls = format!("--urls=http://{},http://{addr}", cluster.addrs()[frozen]);
+    let args = ["drain", "ORDERS", "o-1", "--settle=0s", &urls];
+
+    let output = run(&[&args[..], &["--timeout=10s"]].concat());
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let error = stderr.lines().last().unwrap();
+    assert_eq!(output.status.code(), Some(5), "{stderr}");
+    assert!(error.contains(&format!("node {}", frozen + 1)) && error.contains("--known-callers"), "{error}");
+    assert!(!error.contains("Drain again"), "{error}");
+
+    run_ok(&[&args[..], &["--known-callers"]].concat());
+    assert!(reader.saw_out_of_service());
+    let hook = drain(&Document::new("ORDERS", "o-2"), "&settle=0s&known_callers=yes").expect(addr);
+    assert_eq!(hook.value()["state"], "drained", "{}", hook.text());
 }
 
 #[test]

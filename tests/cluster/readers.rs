@@ -315,6 +315,28 @@ fn client_that_returns_with_an_old_cookie_makes_a_full_fetch_only_after_a_fault(
 }
 
 #[test]
+fn full_fetch_is_forced_again_only_if_the_next_poll_is_missed() {
+    let cluster = Cluster::start(1);
+    let addr = cluster.addrs()[0];
+    register(addr);
+    let mut client = JarClient::new("test");
+    let mut is_forced_after = |pages: &[&str], absence_secs: u64| {
+        for page in pages {
+            std::thread::sleep(Duration::from_millis(300));
+            client.get(page, addr);
+        }
+        std::thread::sleep(Duration::from_secs(absence_secs));
+        client.get("apps/delta", addr).text().contains("UNKNOWN_0_")
+    };
+    assert!(
+        !is_forced_after(&["apps", "apps/delta", "apps/delta", "apps/delta"], 4),
+        "no full fetch was at risk"
+    );
+    assert!(is_forced_after(&["apps"], 4), "an earlier absence must not hide this one");
+    assert!(!is_forced_after(&["apps"], 1));
+}
+
+#[test]
 fn reader_that_picks_a_node_for_each_fetch_is_judged_by_all_of_them() {
     let mut cluster = Cluster::start(3);
     let addrs = cluster.addrs();

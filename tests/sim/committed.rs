@@ -201,6 +201,7 @@ fn client_write(command: &Command) -> Option<(&InstanceKey, ClientWrite)> {
         | Command::SetFailing { .. }
         | Command::SetMarks { .. }
         | Command::SetDirect { .. }
+        | Command::RequireMinimum { .. }
         | Command::StartDrain { .. }
         | Command::RecordClusterEvent { .. }
         | Command::AdvanceInitialImport { .. }

@@ -118,6 +118,9 @@ pub struct ApplicationRow {
     /// The most common versions, with their instance counts.
     pub versions: Vec<(String, usize)>,
     pub more_versions: usize,
+    /// The largest `min-instances` in the metadata. Omitted if there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub min_instances: Option<usize>,
     pub changed_ms: Option<i64>,
 }
 

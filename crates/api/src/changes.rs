@@ -95,7 +95,7 @@ pub struct ChangeRow {
     pub app: Option<String>,
     pub zone: Option<String>,
     pub instances: u64,
-    /// Up to 20 of the instances.
+    /// Up to 20 of the instances, or all of them with `ids=yes`. Collapsed repeats have only five.
     pub ids: Vec<String>,
     pub application_count: usize,
     /// Up to 20 of the applications. Omitted unless the row spans more than one.
@@ -299,7 +299,7 @@ pub struct InstanceHistory {
 #[serde(default)]
 pub struct InstanceEvent {
     pub at_ms: i64,
-    /// `changed`, `registered_again`, `cancelled` or `expired`.
+    /// `changed`, `registered` (after a removal), `registered_again`, `cancelled` or `expired`.
     pub what: String,
     pub who: Option<String>,
     pub reason: Option<String>,

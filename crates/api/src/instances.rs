@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use super::InstanceRef;
 use super::changes::InstanceHistory;
 
 /// The Eureka status, `SILENT` for an instance that is `UP` but missing heartbeats, or the mark of a probe. Ordered worst
@@ -393,4 +394,22 @@ pub struct TargetGroup {
     pub targets: [String; 1],
     /// The labels of `eureka_sd_configs`. If only the secure port is enabled, `__scheme__` is `https`.
     pub labels: BTreeMap<String, String>,
+}
+
+/// Sets or removes the operator overrides of several instances.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct StatusRequest {
+    /// Up to 10,000.
+    pub instances: Vec<InstanceRef>,
+    /// `UP`, `DOWN`, `STARTING`, `OUT_OF_SERVICE` or `UNKNOWN`. Omit it to remove the overrides.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub status: Option<String>,
+    /// `removed`, which is the default, or a duration of up to `365d`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub until: Option<String>,
+    /// Shown to other operators.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
 }

@@ -150,6 +150,14 @@ pub struct DrainStatus {
     pub ends_with_registration: Option<bool>,
 }
 
+impl DrainStatus {
+    /// Whether the drain waits only for callers that may hang on an unreachable node, or back off after that.
+    pub fn awaits_only_stuck_callers(&self) -> bool {
+        self.behind_count == Some(0)
+            && self.unreported_nodes.iter().flatten().any(|node| node.may_have_stuck_callers)
+    }
+}
+
 /// `waiting` (for callers) and `settling` (for their caches) report progress. The other states are final;
 /// after `node_stops`, retry on another node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -175,6 +183,8 @@ pub struct UnreportedNode {
     pub node_id: u64,
     /// The time until all of the node's callers are expected to have fetched again.
     pub left_ms: u64,
+    /// The node, or the whole cluster, is or was unreachable. `left_ms` can then grow; `known_callers=yes` avoids that wait.
+    pub may_have_stuck_callers: bool,
 }
 
 /// The wait for clients of Eureka peers and other sites, whose reads the cluster cannot observe.
@@ -186,6 +196,10 @@ pub struct PeerWaitStatus {
     pub worst_case_ms: u64,
     pub wait_ms: u64,
     pub left_ms: u64,
+    /// The peers that lack the change. The wait starts when there are none.
+    pub unaccepted: Vec<String>,
+    /// When the last peer was seen to have the change, from the start of the drain.
+    pub accepted_after_ms: u64,
     /// Says that they are not confirmed, or not covered if the wait is shorter than their worst case.
     pub warning: String,
 }

@@ -40,6 +40,7 @@ use utoipa::OpenApi;
     instances::OverrideList,
     instances::TargetGroup,
     readers::DrainRequest,
+    instances::StatusRequest,
     readers::DrainStatus,
     readers::ReaderList,
 )))]

@@ -64,6 +64,12 @@ pub enum Command {
     FinishDrain {
         key: InstanceKey,
     },
+    /// Rejects the next `guarded` commands of its log entry if taking out these instances would leave an application
+    /// with too few healthy ones.
+    RequireMinimum {
+        keys: Vec<InstanceKey>,
+        guarded: u32,
+    },
     PutMetadata {
         key: InstanceKey,
         pairs: Metadata,
@@ -329,6 +335,13 @@ impl Command {
                 format: RequiredFormat::AtLeast(StorageFormat::DRAIN_COMPLETION),
                 counter: None,
             },
+            Command::RequireMinimum { .. } => CommandProperties {
+                origin: Some(Origin::Client),
+                audit: None,
+                retry: RetryPolicy::Never,
+                format: RequiredFormat::AtLeast(StorageFormat::MINIMUM_GUARD),
+                counter: None,
+            },
             Command::PutMetadata { key, .. } => CommandProperties {
                 origin: Some(Origin::Client),
                 audit: Some(AuditEntry::change("put_metadata", key)),
@@ -475,6 +488,9 @@ impl Command {
 
     /// Applies the command at the registry's current log time.
     pub fn apply(self, registry: &mut Registry, changes: &mut Vec<Change>) -> CommandOutcome {
+        if registry.take_rejection() {
+            return CommandOutcome::Conflict(None);
+        }
         match self {
             Command::Register { key, instance, last_dirty_ms, origin } => {
                 registry.register(key, instance, last_dirty_ms, origin, changes)
@@ -494,6 +510,7 @@ impl Command {
             }
             Command::StartDrain { key } => registry.start_drain(&key, changes),
             Command::FinishDrain { key } => registry.finish_drain(&key, changes),
+            Command::RequireMinimum { keys, guarded } => registry.require_minimum(&keys, guarded),
             Command::PutMetadata { key, pairs } => registry.put_metadata(key, &pairs, changes),
             Command::Expire { leases } => registry.expire(&leases, changes),
             Command::SetTimedOverride { key, status, duration_ms } => {

@@ -10,6 +10,7 @@ pub(crate) mod listings;
 pub(crate) mod metrics;
 pub(crate) mod prometheus;
 pub(crate) mod sign_in;
+pub(crate) mod statuses;
 
 use axum::http::header;
 use axum::response::IntoResponse;

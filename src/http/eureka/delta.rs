@@ -4,7 +4,7 @@
 //! a replacement. Its cookie shows which version it has cached. If the delta cannot bring that version up to date, the
 //! response gets a hash code that matches no cache, which is how Eureka's protocol requests a full fetch.
 //!
-//! Spring discards its cookies after every failed request, so the client that most likely has a gap arrives without
+//! Before 5.0.3, Spring discards its cookies after every failed request, so a client that has a gap often arrives without
 //! one. Forcing a full fetch then would do so on every poll of a client that ignores cookies. Its new cookie is marked
 //! instead, and forces one when it is returned.
 //!

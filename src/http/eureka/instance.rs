@@ -134,17 +134,32 @@ pub(crate) async fn set_status(
     // A standard Eureka request has no `until`. It usually comes from the instance or its shutdown hook, not
     // from an operator.
     let command = match parameters.first("until").as_deref() {
-        until @ (None | Some("removed")) => {
-            Command::SetStatus { key, status, last_dirty_ms, until_removed: until.is_some(), origin }
-        }
-        Some(duration) => {
-            let duration =
-                parse_duration(duration).ok().filter(|it| !it.is_zero() && *it <= MAX_OVERRIDE_DURATION);
-            let duration_ms = millis(duration.ok_or(HttpError::BadParameter("until"))?);
-            Command::SetTimedOverride { key, status, duration_ms }
-        }
+        until @ (None | Some("removed")) => Command::SetStatus {
+            key: key.clone(),
+            status,
+            last_dirty_ms,
+            until_removed: until.is_some(),
+            origin,
+        },
+        Some(duration) => Command::SetTimedOverride {
+            key: key.clone(),
+            status,
+            duration_ms: override_duration_ms(duration)?,
+        },
     };
+    if parameters.flag("keep_minimum")? && status != Status::Up {
+        state.check_change(&requester, [&key.app])?;
+        let written = state.subscriptions.drains.commit_guarded(&requester, &[key], vec![command]).await?;
+        return status_response(written.outcomes.first());
+    }
     write_status(&state, &requester, command).await
+}
+
+pub(crate) fn override_duration_ms(text: &str) -> Result<u64, HttpError> {
+    match parse_duration(text) {
+        Ok(duration) if !duration.is_zero() && duration <= MAX_OVERRIDE_DURATION => Ok(millis(duration)),
+        _ => Err(HttpError::BadParameter("until")),
+    }
 }
 
 /// `DELETE apps/{app}/{id}/status`: removes a status override.
@@ -169,11 +184,15 @@ async fn write_status(
     requester: &Requester,
     command: Command,
 ) -> Result<HttpResponse, HttpError> {
-    Ok(match state.write(requester, command, WriteMode::Immediate).await? {
-        CommandOutcome::Done => empty(StatusCode::OK),
-        CommandOutcome::TooManyOverrides => return Err(HttpError::TooManyOverrides),
-        _ => empty(StatusCode::NOT_FOUND),
-    })
+    status_response(Some(&state.write(requester, command, WriteMode::Immediate).await?))
+}
+
+fn status_response(outcome: Option<&CommandOutcome>) -> Result<HttpResponse, HttpError> {
+    match outcome {
+        Some(CommandOutcome::Done) => Ok(empty(StatusCode::OK)),
+        Some(CommandOutcome::TooManyOverrides) => Err(HttpError::TooManyOverrides),
+        _ => Ok(empty(StatusCode::NOT_FOUND)),
+    }
 }
 
 /// `PUT apps/{app}/{id}/metadata`: merges key-value pairs into an instance's metadata.

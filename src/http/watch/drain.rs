@@ -15,18 +15,18 @@ use axum::http::{HeaderValue, StatusCode, header};
 use futures_util::stream;
 use http_body_util::BodyExt;
 use rs_registry_api::InstanceRef;
-use rs_registry_api::readers::{DrainRequest, DrainState, DrainStatus, MAX_DRAIN_INSTANCES};
+use rs_registry_api::readers::{DrainRequest, DrainState, DrainStatus};
 use rs_registry_core::registry::{InstanceKey, Status};
 use rs_registry_support::input::parse_duration;
 use rs_registry_support::runtime::millis;
 use tokio::time::{Instant, timeout};
 
 use crate::auth::audit::Requester;
-use crate::drain::{Drain, DrainOutcome, DrainProgress, DrainTimeouts, MAX_LISTED, advice};
+use crate::drain::{Drain, DrainOutcome, DrainPolicy, DrainProgress, DrainTimeouts, MAX_LISTED, advice};
 use crate::http::error::{ApiError, HttpError};
 use crate::http::extract::Query;
 use crate::http::rejection::with_reason;
-use crate::http::request::{QueryParameters, key, reason};
+use crate::http::request::{QueryParameters, instance_keys, reason};
 use crate::http::request_body::Json;
 use crate::http::response::{
     HttpResponse, LongPollDuration, empty, json as json_response, streaming, with_header,
@@ -59,7 +59,7 @@ pub(crate) async fn drain_one(
         parameters.first("timeout").as_deref(),
         parameters.first("peer_wait").as_deref(),
     )?;
-    let drain = authorize_and_start(state, requester, vec![key], timeouts).await?;
+    let drain = authorize_and_start(state, requester, vec![key], timeouts, parameters).await?;
     if drain.is_empty() {
         return Ok(empty(StatusCode::NOT_FOUND));
     }
@@ -71,9 +71,15 @@ async fn authorize_and_start(
     requester: &Requester,
     keys: Vec<InstanceKey>,
     timeouts: DrainTimeouts,
+    parameters: &QueryParameters<'_>,
 ) -> Result<Drain, HttpError> {
+    // These are in the query, which older nodes ignore. They reject an unknown field in the body.
+    let policy = DrainPolicy {
+        keeps_minimum: parameters.flag("keep_minimum")?,
+        has_known_callers: parameters.flag("known_callers")?,
+    };
     state.check_change(requester, keys.iter().map(|key| &key.app))?;
-    Ok(Drain::start(&state.subscriptions.drains, requester, keys, timeouts).await?)
+    Ok(Drain::start(&state.subscriptions.drains, requester, keys, timeouts, policy).await?)
 }
 
 async fn run_to_completion(mut drain: Drain) -> HttpResponse {
@@ -109,20 +115,14 @@ pub(crate) async fn drain(
 ) -> Result<HttpResponse, ApiError> {
     // The CLI of 0.10.0 sends it in the query.
     let peer_wait = query.parameters().first("peer_wait");
-    if drain_request.instances.len() > MAX_DRAIN_INSTANCES {
-        return Err(HttpError::TooLarge.into());
-    }
+    let keys = instance_keys(&drain_request.instances)?;
     let timeouts = timeouts(
         drain_request.settle.as_deref(),
         drain_request.timeout.as_deref(),
         drain_request.peer_wait.as_deref().or(peer_wait.as_deref()),
     )?;
-    let keys = drain_request.instances.iter().map(|instance| key(&instance.app, &instance.id));
-    let mut keys = keys.collect::<Result<Vec<InstanceKey>, _>>()?;
-    keys.sort_unstable();
-    keys.dedup();
     let requester = requester.with_reason(reason(drain_request.reason.as_deref())?);
-    Ok(stream_progress(authorize_and_start(&state, &requester, keys, timeouts).await?))
+    Ok(stream_progress(authorize_and_start(&state, &requester, keys, timeouts, &query.parameters()).await?))
 }
 
 fn timeouts(
@@ -181,7 +181,7 @@ fn drain_status(drain: &Drain, progress: &DrainProgress) -> DrainStatus {
         index: drain.index,
         elapsed_ms: millis(drain.start.elapsed()),
         missing: drain.missing.iter().take(MAX_LISTED).map(instance).collect(),
-        peers: drain.peer_wait.map(|wait| wait.status(drain.start.elapsed())),
+        peers: drain.peer_wait.as_ref().map(|wait| wait.status(drain.start.elapsed())),
         ends_with_registration: drain.ends_with_registration,
         ..DrainStatus::default()
     };

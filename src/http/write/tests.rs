@@ -27,13 +27,14 @@ enum AuthorizationRule {
 }
 
 /// Every route that requires more than the read role.
-const RULES: [(&str, AuthorizationRule); 20] = [
+const RULES: [(&str, AuthorizationRule); 21] = [
     ("POST /eureka/apps/{app}", AuthorizationRule::Denies),
     ("PUT /eureka/apps/{app}/{id}", AuthorizationRule::RenewsOnly),
     ("PUT /eureka/apps/{app}/{id}/metadata", AuthorizationRule::Denies),
     ("PUT /eureka/apps/{app}/{id}/status", AuthorizationRule::Denies),
     ("DELETE /eureka/apps/{app}/{id}/status", AuthorizationRule::Denies),
     ("POST /api/drains", AuthorizationRule::Denies),
+    ("POST /api/statuses", AuthorizationRule::Denies),
     ("DELETE /api/applications/{app}/gone", AuthorizationRule::Denies),
     ("POST /api/alerts/acknowledge", AuthorizationRule::NeedsAlert),
     ("POST /api/alerts/unacknowledge", AuthorizationRule::NeedsAlert),
@@ -109,6 +110,7 @@ fn request(route: &str, raw_name: &str) -> (Method, String, Value) {
         "POST /api/drains" => {
             ("", json!({"instances": [{"app": app, "id": "i-1"}], "settle": "0s", "timeout": "0s"}))
         }
+        "POST /api/statuses" => ("", json!({"instances": [{"app": app, "id": "i-1"}], "status": "DOWN"})),
         "PUT /eureka/asg/{name}/status" => ("?value=DISABLED", Value::Null),
         _ => ("", Value::Null),
     };

@@ -81,7 +81,7 @@ impl EurekaPeers {
 impl EurekaPeer {
     fn new(configured: &config::EurekaPeer) -> Result<Self, EurekaPeersError> {
         let mut urls = configured.urls.clone();
-        let name: Box<str> = urls.first().map(ToString::to_string).unwrap_or_default().into();
+        let name: Box<str> = configured.name().into();
         let peer = || name.clone();
         if let Some(file) = &configured.password_file {
             let read_error =

@@ -134,6 +134,11 @@ impl Outbox {
         self.add(key, pending, self.last_ms, false);
     }
 
+    /// Lets the progress pass a change even if it is not forwarded, because a drain may wait for that.
+    pub(crate) fn mark_seen(&mut self, at_ms: i64) {
+        self.last_ms = self.last_ms.max(at_ms);
+    }
+
     /// Declares that every change before log time `now_ms` has been recorded.
     pub(crate) fn mark_recorded_until(&mut self, now_ms: i64) {
         self.recorded_until_ms = now_ms;

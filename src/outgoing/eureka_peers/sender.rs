@@ -257,6 +257,7 @@ impl<'s> PeerSender<'s> {
                 if instance.is_some_and(|instance| LaneApp::from_instance(&key.app, instance).is_some()) {
                     continue;
                 }
+                self.outbox.mark_seen(recorded.at_ms);
                 self.track_drain(&recorded.kind, recorded.at_ms);
                 for action in ClientAction::from_change(&recorded.kind) {
                     self.outbox.record(key, action, recorded.at_ms);

@@ -75,6 +75,11 @@ impl CallerLoad {
         self.calls().iter().map(|(_, calls)| calls.count()).sum()
     }
 
+    /// The number of calls that this instance has served.
+    pub fn served_by(&self, id: &str) -> u32 {
+        self.calls().iter().filter_map(|(_, calls)| calls.answers.get(id)).sum()
+    }
+
     /// Waits until every application has called each of these instances successfully.
     pub fn wait_until_all_call(&self, ids: &[String]) {
         until(&format!("each application calls {ids:?}"), || {

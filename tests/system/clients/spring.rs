@@ -1,5 +1,5 @@
 //! Tests Spring Cloud's client (Netflix's client with Spring's transports and JSON codec) on Boot 3.5 with
-//! Cloud 2025.0 and on Boot 4.1 with Cloud 2025.1.
+//! Cloud 2025.0, on Boot 4.1 with Cloud 2025.1 and on Boot 4.2 with Cloud 2026.0.
 //!
 //! The Jersey transport is not tested because only the server starter configures it.
 
@@ -10,6 +10,7 @@ mod frozen_node;
 mod health_checks;
 mod probes;
 mod recommended;
+mod releases;
 mod retries;
 mod securing;
 mod sessions;
@@ -55,6 +56,12 @@ fn spring_boot_4_survives_failover() {
 #[ignore = "needs a client: tests/system/clients/run.sh"]
 fn spring_boot_4_with_web_client_survives_failover() {
     run_failover_scenario(client("boot-4", WEB_CLIENT));
+}
+
+#[test]
+#[ignore = "needs a client: tests/system/clients/run.sh"]
+fn spring_cloud_2026_survives_failover() {
+    run_failover_scenario(client("boot-4.2", BOOT_4_DEFAULT_TRANSPORT));
 }
 
 fn client(line: &str, transport: Transport) -> ClientLibrary {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow, bail};
 use futures_util::future::join_all;
 use http_body_util::BodyExt;
+use hyper::body::Bytes;
 use hyper::{Method, StatusCode, header};
 use rs_registry_api::ErrorResponse;
 use rs_registry_api::cluster::ClusterStatus;
@@ -22,7 +23,8 @@ use crate::auth_failure::AuthFailure;
 
 /// Longer than a node's commit timeout.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
-pub(super) const MAX_RESPONSE_BYTES: usize = 16 * 1024 * 1024;
+/// The full registry takes about 1 KiB per instance.
+pub(super) const MAX_RESPONSE_BYTES: usize = 2 << 30;
 /// Timeout for status requests, which a node serves immediately or after querying its peers.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(4);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -62,16 +64,17 @@ impl AdminResponse {
 
     /// Returns the body of a 200 response. Any other status becomes an error with the node's message.
     pub fn into_body(self) -> anyhow::Result<Value> {
-        if self.status == StatusCode::OK {
-            return Ok(self.body);
-        }
+        if self.status == StatusCode::OK { Ok(self.body) } else { Err(self.into_error()) }
+    }
+
+    pub(super) fn into_error(self) -> anyhow::Error {
         if let Some(failure) = &self.auth_failure {
-            bail!("authentication failed: {failure}");
+            return anyhow!("authentication failed: {failure}");
         }
         match (self.error(), self.body.as_str()) {
-            (Some(error), _) => bail!("{error}"),
-            (None, Some(text)) if !text.trim().is_empty() => bail!("{}: {}", self.status, text.trim()),
-            (None, _) => bail!("the node returned {}", self.status),
+            (Some(error), _) => anyhow!("{error}"),
+            (None, Some(text)) if !text.trim().is_empty() => anyhow!("{}: {}", self.status, text.trim()),
+            (None, _) => anyhow!("the node returned {}", self.status),
         }
     }
 }
@@ -149,14 +152,14 @@ impl AdminClient {
 
     /// Requests one node's status, without waiting for its peers.
     pub(super) async fn cluster_status(&self, url: &ServerUrl) -> anyhow::Result<AdminResponse> {
-        self.request_node(url, &Method::GET, "/api/cluster", None, STATUS_TIMEOUT).await
+        self.get_status(url, "/api/cluster").await
     }
 
     /// Sends a GET to all nodes concurrently. Responses are labeled HOST:PORT, plus the URL's path if any.
     pub async fn get_from_all(&self, path: &str) -> Vec<(String, anyhow::Result<AdminResponse>)> {
         let urls = self.nodes();
         let requests = urls.iter().map(async |url| {
-            let response = self.request_node(url, &Method::GET, path, None, STATUS_TIMEOUT).await;
+            let response = self.get_status(url, path).await;
             (format!("{}{}", url.authority(), url.path()), response)
         });
         join_all(requests).await
@@ -170,43 +173,69 @@ impl AdminClient {
         path: &str,
         body: Option<&Value>,
     ) -> anyhow::Result<AdminResponse> {
+        let (url, response) = self.send(&method, path, body).await?;
+        Ok(self.interpret(&url, &response).await)
+    }
+
+    /// Like a GET with [`Self::request`], but does not parse the body of a 200 response, which may be the whole registry.
+    pub(super) async fn get_unparsed(&self, path: &str) -> anyhow::Result<Result<Bytes, AdminResponse>> {
+        let (url, response) = self.send(&Method::GET, path, None).await?;
+        if response.status == StatusCode::OK {
+            return Ok(Ok(response.body));
+        }
+        Ok(Err(self.interpret(&url, &response).await))
+    }
+
+    async fn send(
+        &self,
+        method: &Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> anyhow::Result<(ServerUrl, ClientResponse)> {
         let mut unavailable = None;
         let mut failures = UrlFailures::default();
-        for url in &self.nodes() {
-            match self.request_node(url, &method, path, body, REQUEST_TIMEOUT).await {
+        for url in self.nodes() {
+            match self.send_to(&url, method, path, body, REQUEST_TIMEOUT).await {
                 Ok(response) if response.status == StatusCode::SERVICE_UNAVAILABLE => {
-                    unavailable = Some(response)
+                    unavailable = Some((url, response))
                 }
-                Ok(response) => return Ok(response),
+                Ok(response) => return Ok((url, response)),
                 Err(error) => failures.push(url.authority(), error),
             }
         }
         // A 503 from a reachable node is more informative than a connection error.
-        let Some(mut response) = unavailable else {
-            return Err(failures.into_error());
-        };
+        unavailable.ok_or_else(|| failures.into_error())
+    }
+
+    async fn interpret(&self, url: &ServerUrl, response: &ClientResponse) -> AdminResponse {
+        let mut response = AdminResponse::new(self, url, response);
         if response.is_empty_503() && response.auth_failure.is_none() {
             response.body = json!(ErrorResponse { error: diagnose_unavailability(self).await });
         }
-        Ok(response)
+        response
     }
 
-    async fn request_node(
+    async fn get_status(&self, url: &ServerUrl, path: &str) -> anyhow::Result<AdminResponse> {
+        let response = self.send_to(url, &Method::GET, path, None, STATUS_TIMEOUT).await?;
+        Ok(AdminResponse::new(self, url, &response))
+    }
+
+    async fn send_to(
         &self,
         url: &ServerUrl,
         method: &Method,
         path: &str,
         body: Option<&Value>,
         timeout: Duration,
-    ) -> anyhow::Result<AdminResponse> {
+    ) -> anyhow::Result<ClientResponse> {
         let mut request = ClientRequest::new(method.clone(), url, path)
             .header(header::ACCEPT, "application/json")
-            .header(header::USER_AGENT, USER_AGENT);
+            .header(header::USER_AGENT, USER_AGENT)
+            .accept_gzip();
         if let Some(body) = body {
             request = request.body("application/json", body.to_string());
         }
-        let response = self.client.send(request, timeout, MAX_RESPONSE_BYTES).await?;
-        Ok(AdminResponse::new(self, url, &response))
+        Ok(self.client.send(request, timeout, MAX_RESPONSE_BYTES).await?)
     }
 }
 

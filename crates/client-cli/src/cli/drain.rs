@@ -2,18 +2,16 @@
 
 pub(crate) mod progress;
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, bail};
 use clap::Args;
 use http_body_util::BodyExt;
 use hyper::{Method, StatusCode};
 use progress::PeerWait;
 use rs_registry_api::InstanceRef;
 use rs_registry_api::auth::AUTH_ERROR_HEADER;
-use rs_registry_api::instances::InstancePage;
-use rs_registry_api::readers::{DrainRequest, DrainState, DrainStatus, MAX_DRAIN_INSTANCES};
+use rs_registry_api::readers::{DrainRequest, DrainState, DrainStatus};
 use rs_registry_support::http_client::{ClientRequest, ServerUrl, read_response};
 use rs_registry_support::input::parse_duration;
 use serde_json::{Value, json};
@@ -22,19 +20,19 @@ use tokio::time::{Instant, sleep, timeout};
 use self::progress::{ProgressLine, describe_pending_callers, describe_progress};
 use super::admin_client::{
     AdminClient, AdminResponse, MAX_RESPONSE_BYTES, REQUEST_TIMEOUT, UrlFailures, diagnose_unavailability,
-    parse,
 };
-use super::instances::listing::ListedInstance;
-use super::instances::{encode_segment, listing};
+use super::instances::ReadSource;
+use super::instances::selection::{MetadataMatch, Selection, Selector, describe_instance};
 use super::nodes::NodesArgs;
 use super::output::OutputArgs;
-use super::{StopSignals, instances, plain, print_to_stderr, table};
+use super::{StopSignals, one_line, plain, print_to_stderr, table};
 
 /// Take instances out of service and wait until every caller has fetched the change
 ///
 /// Callers are clients that cache the registry; curl and browsers do not count. Exits with 0 once all callers
 /// have seen the change. On timeout, exits with 1, lists the remaining callers and suggests what to do.
-/// Either way, the instances stay out of service until they register again.
+/// Exits with 5 if it only could not rule out callers that hang on an unreachable node.
+/// In each case, the instances stay out of service until they register again.
 ///
 /// A caller that ignores the status, such as go-kit, keeps calling an instance until it deregisters.
 #[derive(Debug, Args)]
@@ -67,7 +65,15 @@ pub struct DrainArgs {
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     peer_wait: Option<Duration>,
 
-    /// Drain even if an application would be left with no UP instance
+    /// Assert that every caller has the recommended timeouts, so an unreachable node does not block the drain
+    #[arg(long)]
+    known_callers: bool,
+
+    /// Reason for the drain, shown to other operators
+    #[arg(long)]
+    reason: Option<String>,
+
+    /// Drain even if an application would be left with no healthy instance, or fewer than its min-instances
     ///
     /// Instances that are missing heartbeats can be drained without it.
     #[arg(long)]
@@ -88,12 +94,21 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Delay before retrying all nodes after losing the one that ran the drain.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 const MAX_LINE_BYTES: usize = 1 << 20;
-/// The largest page that `/api/instances` serves.
-const INSTANCE_PAGE_SIZE: usize = 200;
+const EXIT_STUCK_CALLERS: u8 = 5;
+
+/// The timeout of a drain that no known caller delays.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot confirm the drain: {0}")]
+struct StuckCallers(String);
 
 /// State for resuming a drain after a node fails or a proxy closes the response.
 struct DrainResumeState {
+    /// The position of the URL to try first.
+    first_node: usize,
     has_started: bool,
+    started_at: Instant,
+    /// When the peers had accepted the change, from `started_at`.
+    peers_accepted_after: Option<Duration>,
     settle_left: Duration,
     /// `None` uses the node's default.
     peer_wait_left: Option<Duration>,
@@ -107,6 +122,9 @@ impl DrainResumeState {
             self.settle_left = self.settle_left.min(Duration::from_millis(left_ms));
         }
         if let Some(peers) = &line.peers {
+            if peers.unaccepted.is_empty() {
+                self.peers_accepted_after.get_or_insert(self.started_at.elapsed());
+            }
             self.peer_wait_left = Some(Duration::from_millis(peers.left_ms));
             self.peer_worst_case = Some(Duration::from_millis(peers.worst_case_ms));
         }
@@ -122,24 +140,37 @@ enum DrainFailure {
     Fatal(anyhow::Error),
 }
 
-/// Fails if no instance matches, an application would be left with no UP instance, or some callers do not
+/// Returns the exit code. Fails if no instance matches, an application cannot spare them, or some callers do not
 /// see the change in time.
-pub fn run(args: DrainArgs) -> anyhow::Result<()> {
+pub fn run(args: DrainArgs) -> anyhow::Result<u8> {
     let client = args.nodes.client()?;
-    crate::cli::runtime()?.block_on(drain(&client, &args))
+    match crate::cli::runtime()?.block_on(drain(&client, &args)) {
+        Err(error) if error.is::<StuckCallers>() => {
+            print_to_stderr(&one_line(&error));
+            Ok(EXIT_STUCK_CALLERS)
+        }
+        result => result.map(|()| 0),
+    }
 }
 
 async fn drain(client: &AdminClient, args: &DrainArgs) -> anyhow::Result<()> {
-    let selection = resolve_instances(client, args).await?;
+    // A frozen node would delay each request by its whole timeout.
+    let source = ReadSource::ready_node(client).await;
+    let selector =
+        Selector { app: args.app.as_deref(), id: args.instance.as_deref(), matches: &args.matches };
+    let selection = selector.resolve(&source.client).await?;
     if args.dry_run {
         return preview(&selection, args);
     }
-    selection.check(args.force)?;
+    selection.check("draining", args.force)?;
     let (instances, names) = (&selection.instances, selection.describe());
     let mut signals = StopSignals::listen().context("cannot listen for signals")?;
     let mut progress = ProgressLine::new();
     let mut state = DrainResumeState {
+        first_node: source.index,
         has_started: false,
+        started_at: Instant::now(),
+        peers_accepted_after: None,
         settle_left: args.settle,
         peer_wait_left: args.peer_wait,
         peer_worst_case: None,
@@ -168,14 +199,15 @@ async fn drain(client: &AdminClient, args: &DrainArgs) -> anyhow::Result<()> {
             .output
             .print_if_text(&format!("{names}: out of service, and every caller has fetched the change\n"));
     };
-    print_to_stderr(&PeerWait::new(worst_case, args.peer_wait, args.timeout).warning());
+    let time_left = args.timeout.saturating_sub(state.peers_accepted_after.unwrap_or_default());
+    print_to_stderr(&PeerWait::new(worst_case, args.peer_wait, time_left).warning());
     args.output.print_if_text(&format!(
         "{names}: out of service, and this cluster's callers have fetched the change\n"
     ))
 }
 
 /// Lists the selection even if the drain would be rejected, because it shows what to change.
-fn preview(selection: &DrainSelection, args: &DrainArgs) -> anyhow::Result<()> {
+fn preview(selection: &Selection, args: &DrainArgs) -> anyhow::Result<()> {
     let mut lines = vec![["application", "instance"].map(str::to_owned)];
     lines.extend(selection.instances.iter().map(|instance| [plain(&instance.app), plain(&instance.id)]));
     let json = json!({
@@ -185,60 +217,11 @@ fn preview(selection: &DrainSelection, args: &DrainArgs) -> anyhow::Result<()> {
         "applications_left_down": selection.emptied,
     });
     args.output.print(&table(&lines, ""), &json)?;
-    selection.check(args.force)?;
-    if !selection.emptied.is_empty() {
-        print_to_stderr(&format!("warning: {}", describe_emptied(&selection.emptied)));
+    selection.check("draining", args.force)?;
+    if let Some(shortfalls) = selection.describe_shortfalls() {
+        print_to_stderr(&format!("warning: draining would leave {shortfalls}"));
     }
     print_to_stderr(&format!("dry run: would drain {}; nothing was changed", selection.describe()));
-    Ok(())
-}
-
-async fn resolve_instances(client: &AdminClient, args: &DrainArgs) -> anyhow::Result<DrainSelection> {
-    let app = args.app.as_ref().map(|app| format!("/{}", encode_segment(app))).unwrap_or_default();
-    // A stale read could show a just-drained instance as UP.
-    let path = format!("/eureka/apps{app}?consistency=linearizable");
-    let response = client.request(Method::GET, &path, None).await?;
-    if let (StatusCode::NOT_FOUND, Some(app)) = (response.status, &args.app) {
-        bail!(instances::not_found_message(client, app, None).await);
-    }
-    let listed = listing::instances(&response.into_body()?)?;
-    let mut selection = select(&listed, args.instance.as_deref(), &args.matches);
-    if selection.instances.is_empty() {
-        match (&args.app, &args.instance) {
-            (Some(app), Some(id)) => {
-                bail!(instances::no_instance(app, id, listed.iter().map(ListedInstance::id)))
-            }
-            _ => bail!("no instance matches this metadata"),
-        }
-    }
-    if !args.force
-        && let Err(error) = exempt_overdue_instances(client, &mut selection).await
-    {
-        print_to_stderr(&format!(
-            "warning: cannot list the instances that are missing heartbeats: {error:#}"
-        ));
-    }
-    Ok(selection)
-}
-
-/// An instance that is missing heartbeats is still listed as UP, but is presumably dead.
-async fn exempt_overdue_instances(
-    client: &AdminClient,
-    selection: &mut DrainSelection,
-) -> anyhow::Result<()> {
-    let mut offset = 0;
-    while !selection.protected.is_empty() {
-        let path = format!("/api/instances?status=SILENT&limit={INSTANCE_PAGE_SIZE}&offset={offset}");
-        let body = client.request(Method::GET, &path, None).await?.into_body()?;
-        let page: InstancePage<'static> = parse(&body)?;
-        for row in page.instances {
-            selection.protected.remove(&(row.app.into_owned(), row.id.into_owned()));
-        }
-        offset += INSTANCE_PAGE_SIZE;
-        if offset >= page.matched {
-            break;
-        }
-    }
     Ok(())
 }
 
@@ -251,19 +234,22 @@ async fn drain_with_failover(
     state: &mut DrainResumeState,
 ) -> anyhow::Result<()> {
     let deadline = Instant::now() + args.timeout;
+    let keep_minimum = if args.force { "no" } else { "yes" };
+    let known_callers = if args.known_callers { "yes" } else { "no" };
+    let path = format!("/api/drains?keep_minimum={keep_minimum}&known_callers={known_callers}");
     loop {
         let mut failures = UrlFailures::default();
         let mut unavailable = false;
-        for url in &client.nodes() {
+        for url in &client.starting_at(state.first_node).nodes() {
             let left = deadline.saturating_duration_since(Instant::now());
             let payload = json!(DrainRequest {
                 instances: instances.to_vec(),
                 settle: Some(format!("{}ms", state.settle_left.as_millis())),
                 timeout: Some(format!("{}ms", left.as_millis())),
                 peer_wait: state.peer_wait_left.map(|wait| format!("{}ms", wait.as_millis())),
-                ..DrainRequest::default()
+                reason: args.reason.clone(),
             });
-            match drain_on_node(client, url, &payload, progress, state).await {
+            match drain_on_node(client, url, &path, &payload, progress, state).await {
                 Ok(()) => return Ok(()),
                 Err(DrainFailure::Fatal(error)) => return Err(error),
                 Err(DrainFailure::Node(error)) => failures.push(url.authority(), error),
@@ -284,14 +270,14 @@ async fn drain_with_failover(
 async fn drain_on_node(
     client: &AdminClient,
     url: &ServerUrl,
+    path: &str,
     payload: &Value,
     progress: &mut ProgressLine,
     state: &mut DrainResumeState,
 ) -> Result<(), DrainFailure> {
     let authority = url.authority();
     let lost = || DrainFailure::Node(anyhow::anyhow!("{authority} is not responding"));
-    let request =
-        ClientRequest::new(Method::POST, url, "/api/drains").body("application/json", payload.to_string());
+    let request = ClientRequest::new(Method::POST, url, path).body("application/json", payload.to_string());
     let response = timeout(REQUEST_TIMEOUT, client.client.start(request)).await.map_err(|_| lost())?;
     let response = response.map_err(|error| DrainFailure::Node(error.into()))?;
     match response.status() {
@@ -343,6 +329,9 @@ fn outcome(line: &DrainStatus) -> Option<Result<(), DrainFailure>> {
     let failed = |reason: String| Some(Err(DrainFailure::Fatal(anyhow::anyhow!(reason))));
     match line.state {
         DrainState::Drained => Some(Ok(())),
+        DrainState::TimedOut if line.awaits_only_stuck_callers() => {
+            Some(Err(DrainFailure::Fatal(StuckCallers(describe_pending_callers(line)).into())))
+        }
         DrainState::TimedOut => failed(format!(
             "not all callers have read the change in time: {}",
             describe_pending_callers(line)
@@ -353,172 +342,5 @@ fn outcome(line: &DrainStatus) -> Option<Result<(), DrainFailure>> {
         }
         DrainState::NodeStops => Some(Err(DrainFailure::Unavailable)),
         _ => None,
-    }
-}
-
-fn describe_instance(instance: &InstanceRef) -> String {
-    format!("{} of {}", plain(&instance.id), plain(&instance.app))
-}
-
-/// A condition on an instance's metadata.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct MetadataMatch {
-    name: String,
-    value: String,
-}
-
-impl MetadataMatch {
-    fn is_met_by(&self, instance: &ListedInstance) -> bool {
-        let value = if self.name == "zone" { instance.zone() } else { instance.metadata(&self.name) };
-        value == Some(&self.value)
-    }
-}
-
-impl std::str::FromStr for MetadataMatch {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let (name, value) =
-            text.split_once('=').filter(|(name, _)| !name.is_empty()).ok_or("expected KEY=VALUE")?;
-        Ok(Self { name: name.to_owned(), value: value.to_owned() })
-    }
-}
-
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct DrainSelection {
-    pub instances: Vec<InstanceRef>,
-    /// Applications that would be left with no UP instance.
-    pub emptied: BTreeSet<String>,
-    /// The UP instances of those applications that need `--force`, by application and ID.
-    protected: BTreeSet<(String, String)>,
-}
-
-impl DrainSelection {
-    /// Fails if these instances may not be drained.
-    fn check(&self, force: bool) -> anyhow::Result<()> {
-        let protected_apps: BTreeSet<String> = self.protected.iter().map(|(app, _)| app.clone()).collect();
-        ensure!(
-            force || protected_apps.is_empty(),
-            "{}; start another one first, or pass --force",
-            describe_emptied(&protected_apps)
-        );
-        ensure!(
-            self.instances.len() <= MAX_DRAIN_INSTANCES,
-            "{} instances match, but one drain is limited to {MAX_DRAIN_INSTANCES}; name an application or add --match",
-            self.instances.len()
-        );
-        Ok(())
-    }
-
-    fn describe(&self) -> String {
-        match self.instances.as_slice() {
-            [one] => describe_instance(one),
-            many => format!("{} instances", many.len()),
-        }
-    }
-}
-
-fn describe_emptied(apps: &BTreeSet<String>) -> String {
-    let apps: Vec<&str> = apps.iter().map(String::as_str).collect();
-    format!("draining would leave {} with no UP instance", apps.join(", "))
-}
-
-/// Selects the instance with `id` if there is one, otherwise all instances that satisfy every match.
-pub(crate) fn select(
-    instances: &[ListedInstance],
-    id: Option<&str>,
-    matches: &[MetadataMatch],
-) -> DrainSelection {
-    let mut selection = DrainSelection::default();
-    let mut still_up = BTreeSet::new();
-    for instance in instances {
-        let app = instance.app.clone();
-        let is_selected = match id {
-            Some(id) => instance.id() == id,
-            None => matches.iter().all(|condition| condition.is_met_by(instance)),
-        };
-        let is_up = instance.status == "UP";
-        if is_selected {
-            if is_up {
-                selection.protected.insert((app.clone(), instance.id().to_owned()));
-            }
-            selection.instances.push(InstanceRef { app, id: instance.id().to_owned() });
-        } else if is_up {
-            still_up.insert(app);
-        }
-    }
-    selection.protected.retain(|(app, _)| !still_up.contains(app));
-    selection.emptied = selection.protected.iter().map(|(app, _)| app.clone()).collect();
-    selection.instances.sort_unstable_by(|one, other| (&one.app, &one.id).cmp(&(&other.app, &other.id)));
-    selection
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-    use crate::cli::instances::listing;
-
-    fn document() -> Vec<ListedInstance> {
-        let instance = |app: &str, id: &str, status: &str, zone: &str| {
-            json!({"app": app, "instanceId": id, "hostName": "h", "status": status,
-                   "metadata": {"zone": zone, "version": "1"}})
-        };
-        let document = json!({"applications": {"application": [
-            {"name": "ORDERS", "instance": [
-                instance("ORDERS", "o-1", "UP", "a"), instance("ORDERS", "o-2", "UP", "b"),
-                instance("ORDERS", "o-3", "DOWN", "b"),
-            ]},
-            {"name": "CART", "instance": [instance("CART", "c-1", "UP", "a"), instance("CART", "c-2", "DOWN", "b")]}]}});
-        listing::instances(&document).unwrap()
-    }
-
-    fn ids(selection: &DrainSelection) -> Vec<&str> {
-        selection.instances.iter().map(|instance| instance.id.as_str()).collect()
-    }
-
-    fn matches(texts: &[&str]) -> Vec<MetadataMatch> {
-        texts.iter().map(|text| text.parse().unwrap()).collect()
-    }
-
-    #[test]
-    fn instances_are_selected_by_id_or_metadata() {
-        assert_eq!(ids(&select(&document(), Some("o-2"), &[])), ["o-2"]);
-        assert!(ids(&select(&document(), Some("o-9"), &[])).is_empty());
-        assert_eq!(ids(&select(&document(), None, &matches(&["zone=b"]))), ["c-2", "o-2", "o-3"]);
-        assert!(ids(&select(&document(), None, &matches(&["zone=b", "version=2"]))).is_empty());
-        assert!("zone".parse::<MetadataMatch>().is_err() && "=a".parse::<MetadataMatch>().is_err());
-    }
-
-    #[test]
-    fn zone_matches_the_availability_zone_unless_the_metadata_has_one() {
-        let amazon = json!({"name": "Amazon", "metadata": {"availability-zone": "b"}});
-        let document = json!({"application": {"instance": [
-            {"app": "A", "instanceId": "1", "status": "UP", "dataCenterInfo": amazon},
-            {"app": "A", "instanceId": "2", "status": "UP", "dataCenterInfo": amazon, "metadata": {"zone": "a"}},
-        ]}});
-        let listed = listing::instances(&document).unwrap();
-        assert_eq!(ids(&select(&listed, None, &matches(&["zone=b"]))), ["1"]);
-    }
-
-    #[test]
-    fn force_does_not_lift_the_instance_limit() {
-        let check = |count| {
-            DrainSelection { instances: vec![InstanceRef::default(); count], ..DrainSelection::default() }
-                .check(true)
-        };
-        assert!(check(10_000).is_ok());
-        assert!(check(10_001).unwrap_err().to_string().contains("limited to 10000"));
-    }
-
-    #[test]
-    fn draining_the_last_up_instance_empties_the_application() {
-        let emptied = |id, matching: &[&str]| select(&document(), id, &matches(matching)).emptied;
-        assert!(emptied(Some("o-1"), &[]).is_empty());
-        assert_eq!(emptied(Some("c-1"), &[]), BTreeSet::from(["CART".to_owned()]));
-        assert!(emptied(Some("c-2"), &[]).is_empty(), "it is already down");
-        assert_eq!(emptied(None, &["zone=a"]), BTreeSet::from(["CART".to_owned()]));
-        assert_eq!(emptied(None, &["version=1"]).len(), 2);
     }
 }

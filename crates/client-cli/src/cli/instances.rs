@@ -1,4 +1,4 @@
-//! `get`, `describe`, `put-status` and `delete`: list and modify instances.
+//! `get`, `describe`, `wait`, `put-status` and `delete`: list and modify instances.
 
 mod changes;
 mod delete;
@@ -6,27 +6,32 @@ mod describe;
 pub(super) mod listing;
 mod overdue;
 mod provisional;
+mod put_status;
+pub(super) mod selection;
 mod source;
 mod tables;
+mod wait;
 
-use anyhow::bail;
-use clap::{Args, ValueEnum};
+use anyhow::{anyhow, bail};
+use clap::Args;
 pub use delete::{DeleteArgs, delete};
 pub use describe::{DescribeArgs, describe};
 use hyper::{Method, StatusCode};
 use listing::ListedInstance;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+pub use put_status::{PutStatusArgs, put_status};
 use rs_registry_api::applications::Overview;
 use rs_registry_api::instances::InstanceNotFound;
 use rs_registry_support::input::closest_match;
-use serde_json::{Value, json};
+use selection::{MetadataMatch, Selector};
+use serde_json::Value;
 pub(super) use source::ReadSource;
 pub(super) use tables::format_duration;
+pub use wait::{WaitArgs, wait};
 
 use self::listing::{application_table, instance_table, instances};
 use self::overdue::OverdueInstances;
-use super::admin_client::{AdminClient, parse};
-use super::alerts::checked_duration;
+use super::admin_client::{AdminClient, AdminResponse, parse};
 use super::nodes::NodesArgs;
 use super::output::OutputArgs;
 use super::{alerts, cluster, print};
@@ -45,6 +50,10 @@ pub struct GetArgs {
     /// lists, the application to filter by
     instance: Option<String>,
 
+    /// List only the instances with this metadata, such as version=1.4; if repeated, all must match
+    #[arg(long = "match", value_name = "KEY=VALUE")]
+    matches: Vec<MetadataMatch>,
+
     #[command(flatten)]
     output: OutputArgs,
 
@@ -57,63 +66,18 @@ pub struct GetArgs {
     changes: changes::ChangesArgs,
 }
 
-/// Override an instance's status until the override is removed, even across restarts and lease expiry
-///
-/// The override takes precedence over the client and its lifecycle hooks. The exception is up: it applies
-/// immediately, but gives way to a later drain, and to a later registration as down or starting.
-#[derive(Debug, Args)]
-pub struct PutStatusArgs {
-    #[command(flatten)]
-    nodes: NodesArgs,
-
-    /// Application name
-    app: String,
-
-    /// Instance ID
-    instance: String,
-
-    /// New status; remove clears the override and restores the status that the client last registered with
-    #[arg(value_enum, ignore_case = true)]
-    status: NewStatus,
-
-    /// Remove the override automatically after this time, such as 45m or 2h
-    #[arg(long = "for", value_name = "DURATION", value_parser = checked_duration)]
-    duration: Option<String>,
-
-    /// Reason for the override, shown to other operators
-    #[arg(long)]
-    reason: Option<String>,
-
-    #[command(flatten)]
-    output: OutputArgs,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum NewStatus {
-    Up,
-    Down,
-    Starting,
-    #[value(alias = "out_of_service")]
-    OutOfService,
-    Unknown,
-    Remove,
-}
-
-impl NewStatus {
-    fn wire_name(self) -> Option<&'static str> {
-        match self {
-            NewStatus::Up => Some("UP"),
-            NewStatus::Down => Some("DOWN"),
-            NewStatus::Starting => Some("STARTING"),
-            NewStatus::OutOfService => Some("OUT_OF_SERVICE"),
-            NewStatus::Unknown => Some("UNKNOWN"),
-            NewStatus::Remove => None,
-        }
-    }
-}
-
 /// Returns the exit code.
 pub fn get(args: GetArgs) -> anyhow::Result<u8> {
+    let lists_instances = match args.app.as_deref() {
+        None | Some("apps" | "applications" | "instances") => true,
+        Some(
+            "nodes" | "alerts" | "readers" | "changes" | "overrides" | "holds" | "provisional" | "lanes",
+        ) => false,
+        Some(_) => args.instance.is_none(),
+    };
+    if !args.matches.is_empty() && !lists_instances {
+        bail!("--match applies only to a list of instances or applications");
+    }
     match args.app.as_deref() {
         Some("changes") if !args.exit_code => read(&args, changes::get),
         name if name != Some("changes") && args.changes != changes::ChangesArgs::default() => {
@@ -206,62 +170,23 @@ async fn get_instances(
             (instance_path(app, instance), RequestSubject::Instance(app, instance))
         }
     };
-    let body = request(client, Method::GET, &path, subject).await?;
-    if args.output.is_json() {
-        return args.output.print_if_json(&body);
-    }
-    let listed = instances(&body)?;
+    let body = match client.get_unparsed(&path).await? {
+        Ok(body) => body,
+        Err(response) => return Err(explain_failure(client, response, &path, subject).await),
+    };
+    let selector = Selector { app, id: None, matches: &args.matches };
     let overdue = OverdueInstances::fetch(client, app).await;
+    if args.output.is_json() {
+        return print(&listing::to_json(&body, &selector, &overdue)?);
+    }
+    let mut listed = listing::from_bytes(&body)?;
+    listed.retain(|instance| selector.includes(instance));
     print(&match args.app.as_deref() {
         Some("apps" | "applications") => application_table(&listed, &overdue),
         _ => instance_table(&listed, &overdue),
     })?;
     provisional::print_note(client, app).await;
     Ok(())
-}
-
-/// Sets or removes a status override.
-pub fn put_status(args: PutStatusArgs) -> anyhow::Result<()> {
-    let path = format!("{}/status", instance_path(&args.app, &args.instance));
-    let reason = reason(args.reason.as_deref());
-    let client = args.nodes.client()?;
-    let instance = RequestSubject::Instance(&args.app, &args.instance);
-    let json = json!({
-        "app": args.app.to_uppercase(),
-        "id": args.instance,
-        "override": args.status.wire_name(),
-        "duration": args.duration,
-    });
-    match args.status.wire_name() {
-        Some(status) => {
-            let until = encode_segment(args.duration.as_deref().unwrap_or("removed"));
-            send_request(
-                &client,
-                Method::PUT,
-                &format!("{path}?value={status}&until={until}{reason}"),
-                instance,
-            )?;
-            let period = args
-                .duration
-                .as_ref()
-                .map_or("until the override is removed".to_owned(), |it| format!("for {it}"));
-            // An UP override gives way when the client or its hook next reports that it is unavailable.
-            let caveat = if status == "UP" {
-                ", unless it later reports that it is not accepting traffic"
-            } else {
-                ""
-            };
-            args.output
-                .print(&format!("{}/{} is {status} {period}{caveat}\n", args.app, args.instance), &json)
-        }
-        None if args.duration.is_some() => bail!("--for cannot be used with remove"),
-        None => {
-            send_request(&client, Method::DELETE, &format!("{path}?{reason}"), instance)?;
-            // The instance may not be registered, so do not print its status.
-            args.output
-                .print(&format!("removed the status override for {}/{}\n", args.app, args.instance), &json)
-        }
-    }
 }
 
 /// The `&reason=` query parameter, or an empty string.
@@ -278,16 +203,6 @@ pub(super) enum RequestSubject<'a> {
     Instance(&'a str, &'a str),
 }
 
-/// Use `client` only once: its pooled connections stall after this call drops their runtime.
-fn send_request(
-    client: &AdminClient,
-    method: Method,
-    path: &str,
-    subject: RequestSubject<'_>,
-) -> anyhow::Result<Value> {
-    crate::cli::runtime()?.block_on(request(client, method, path, subject))
-}
-
 /// Returns the body of a 200 response, and explains a 404.
 pub(super) async fn request(
     client: &AdminClient,
@@ -296,20 +211,32 @@ pub(super) async fn request(
     subject: RequestSubject<'_>,
 ) -> anyhow::Result<Value> {
     let response = client.request(method, path, None).await?;
+    if response.status == StatusCode::OK {
+        return Ok(response.body);
+    }
+    Err(explain_failure(client, response, path, subject).await)
+}
+
+async fn explain_failure(
+    client: &AdminClient,
+    response: AdminResponse,
+    path: &str,
+    subject: RequestSubject<'_>,
+) -> anyhow::Error {
     if response.status != StatusCode::NOT_FOUND {
-        return response.into_body();
+        return response.into_error();
     }
     match subject {
         RequestSubject::Nodes => {
-            bail!("{path} was not found; check that --urls points to a node running this version")
+            anyhow!("{path} was not found; check that --urls points to a node running this version")
         }
-        RequestSubject::Application(app) => bail!(not_found_message(client, app, None).await),
-        RequestSubject::Instance(app, instance) if was_registered(client, app, instance).await => bail!(
+        RequestSubject::Application(app) => anyhow!(not_found_message(client, app, None).await),
+        RequestSubject::Instance(app, instance) if was_registered(client, app, instance).await => anyhow!(
             "instance {instance} not found in {app}: it is no longer registered; to see why, run `rs-registry \
              describe {app} {instance}`"
         ),
         RequestSubject::Instance(app, instance) => {
-            bail!(not_found_message(client, app, Some(instance)).await)
+            anyhow!(not_found_message(client, app, Some(instance)).await)
         }
     }
 }
@@ -371,17 +298,6 @@ pub(super) async fn try_get(client: &AdminClient, path: &str) -> Option<Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn status_accepts_eureka_spelling() {
-        for (input, status) in [
-            ("OUT_OF_SERVICE", NewStatus::OutOfService),
-            ("out-of-service", NewStatus::OutOfService),
-            ("UP", NewStatus::Up),
-        ] {
-            assert_eq!(NewStatus::from_str(input, true), Ok(status), "{input}");
-        }
-    }
 
     #[test]
     fn names_are_encoded_as_single_segments() {

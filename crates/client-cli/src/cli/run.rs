@@ -120,8 +120,12 @@ pub struct RunArgs {
     #[arg(long, value_name = "DURATION", value_parser = parse_timeout)]
     peer_wait: Option<Duration>,
 
+    /// Assert that every caller has the recommended timeouts, so an unreachable node does not block the drain
+    #[arg(long)]
+    known_callers: bool,
+
     /// Stop immediately, without draining
-    #[arg(long, conflicts_with_all = ["settle", "drain_timeout", "peer_wait"])]
+    #[arg(long, conflicts_with_all = ["settle", "drain_timeout", "peer_wait", "known_callers"])]
     no_drain: bool,
 
     /// Signal used to stop the command
@@ -166,7 +170,12 @@ pub fn run(args: RunArgs) -> anyhow::Result<u8> {
         is_secure,
         metadata: metadata(args.meta, args.zone),
     };
-    let drain = DrainConfig { settle: args.settle, timeout: args.drain_timeout, peer_wait: args.peer_wait };
+    let drain = DrainConfig {
+        settle: args.settle,
+        timeout: args.drain_timeout,
+        peer_wait: args.peer_wait,
+        has_known_callers: args.known_callers,
+    };
     let plan = RunPlan {
         command: args.command,
         port,

@@ -288,6 +288,21 @@ pub struct StartDrain {
     #[prost(string, tag = "2")]
     pub id: ::prost::alloc::string::String,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GuardedInstance {
+    #[prost(string, tag = "1")]
+    pub app: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RequireMinimum {
+    #[prost(message, repeated, tag = "1")]
+    pub instances: ::prost::alloc::vec::Vec<GuardedInstance>,
+    /// the number of following commands that it may reject
+    #[prost(uint32, tag = "2")]
+    pub guarded: u32,
+}
 /// When an override was set, by whom and why. Empty strings mean unknown.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OverrideOrigin {
@@ -944,7 +959,7 @@ pub struct Command {
     pub issuer: u32,
     #[prost(
         oneof = "command::Command",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 31, 32, 33, 34"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 31, 32, 33, 34, 35"
     )]
     pub command: ::core::option::Option<command::Command>,
 }
@@ -1032,6 +1047,9 @@ pub mod command {
         /// from format 10 on
         #[prost(message, tag = "34")]
         SetDirect(super::SetDirect),
+        /// from format 10 on
+        #[prost(message, tag = "35")]
+        RequireMinimum(super::RequireMinimum),
     }
 }
 /// Batches are merged by concatenating their bytes; the leader appends the timestamp last.

@@ -300,6 +300,14 @@ impl From<&Command> for message::Command {
                 let (app, id) = key_strings(key);
                 Message::StartDrain(message::StartDrain { app, id })
             }
+            Command::RequireMinimum { keys, guarded } => {
+                let instances =
+                    keys.iter().map(key_strings).map(|(app, id)| message::GuardedInstance { app, id });
+                Message::RequireMinimum(message::RequireMinimum {
+                    instances: instances.collect(),
+                    guarded: *guarded,
+                })
+            }
             Command::FinishDrain { key } => {
                 let (app, id) = key_strings(key);
                 Message::FinishDrain(message::FinishDrain { app, id })
@@ -547,6 +555,10 @@ impl TryFrom<message::Command> for Command {
                 origin: origin(remove.origin)?,
             },
             Message::StartDrain(start) => Command::StartDrain { key: parse_key(&start.app, &start.id)? },
+            Message::RequireMinimum(guard) => {
+                let keys = guard.instances.iter().map(|instance| parse_key(&instance.app, &instance.id));
+                Command::RequireMinimum { keys: keys.collect::<Result<_, _>>()?, guarded: guard.guarded }
+            }
             Message::FinishDrain(finish) => Command::FinishDrain { key: parse_key(&finish.app, &finish.id)? },
             Message::PutMetadata(put) => {
                 Command::PutMetadata { key: parse_key(&put.app, &put.id)?, pairs: pairs(put.pairs) }

@@ -39,9 +39,13 @@ impl Registration {
     }
 
     pub(super) fn is_job(&self) -> bool {
+        self.min_instances() == Some(0)
+    }
+
+    pub(super) fn min_instances(&self) -> Option<u32> {
         // Few documents have the key, and searching for it is much cheaper than decoding.
-        memchr::memmem::find(self.instance.bytes(), MIN_INSTANCES_KEY.as_bytes()).is_some()
-            && self.instance.summary().min_instances() == Some(0)
+        memchr::memmem::find(self.instance.bytes(), MIN_INSTANCES_KEY.as_bytes())?;
+        self.instance.summary().min_instances()
     }
 }
 

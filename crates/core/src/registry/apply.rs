@@ -16,6 +16,7 @@ impl Registry {
     /// Advances log time, which is monotonic, and trims expired delta entries. Call this before applying the
     /// commands stamped with `stamped_ms`.
     pub fn advance_time(&mut self, stamped_ms: i64, changes: &mut Vec<Change>) {
+        self.commands_to_reject = 0;
         let previous_ms = self.now_ms;
         self.now_ms = previous_ms.max(stamped_ms);
         self.trim_delta(changes);

@@ -25,6 +25,7 @@ mod lease;
 mod lease_facts;
 mod load;
 mod mark;
+mod minimum;
 mod misconfiguration;
 mod mutation;
 mod name;
@@ -70,6 +71,7 @@ pub use lease::{Action, Lease, LeaseOwner, LeaseTerms, Registration};
 pub use lease_facts::{LeaseFacts, LeaseProfile};
 pub use load::{RegistryLoadError, RegistrySnapshot};
 pub use mark::{MarkUpdate, ProbeMark};
+pub use minimum::{RemovalCandidate, Shortfall};
 pub use misconfiguration::{Misconfiguration, duplicate_addresses};
 pub use mutation::{Change, ChangeCause};
 pub use name::{AppName, InstanceId, InstanceKey, MAX_NAME_BYTES, NameError, check_name};
@@ -123,6 +125,8 @@ pub struct Registry {
     /// The author and the path of the command being applied. Not part of the replicated state.
     author: Author,
     client_path: ClientPath,
+    /// Set by [`Self::require_minimum`], and valid only within one log entry.
+    commands_to_reject: u32,
     /// Log time in epoch milliseconds. Monotonic.
     now_ms: i64,
     /// The counter that issues unique, increasing lease and delta sequences.

@@ -24,7 +24,7 @@ pub use file::{MAX_FILE_BYTES, MAX_SECRET_FILE_BYTES, read_file};
 use flate2::read::MultiGzDecoder;
 pub use names::{NamePattern, closest_match, matches_wildcard, typo_count};
 pub use text::{TextEncodingError, decode, decode_lossy, escape_unprintable, printable, unquoted};
-pub use time::{PointInTime, TimeError, format_time};
+pub use time::{PointInTime, TimeError, format_time, local_time_today};
 pub use toml_file::{TomlError, TomlFile, TomlLayout, without_input, word};
 pub use watched_file::{FileReadError, FileWatcher, ReloadCheck, Reloading, Watched, reload_failures};
 

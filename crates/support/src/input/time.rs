@@ -3,7 +3,8 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use jiff::Timestamp;
+use jiff::civil::Time;
+use jiff::{Timestamp, ZonedDateTime};
 
 use super::parse_duration;
 
@@ -40,6 +41,19 @@ impl PointInTime {
     }
 }
 
+/// Resolves a time of day, such as `14:02` or `9:30:15`, to epoch milliseconds of today in the system's time zone.
+pub fn local_time_today(text: &str) -> Option<i64> {
+    time_on_day_of(text, &ZonedDateTime::now())
+}
+
+fn time_on_day_of(text: &str, now: &ZonedDateTime) -> Option<i64> {
+    let time =
+        ["%H:%M", "%H:%M:%S"].into_iter().find_map(|format| Time::strptime(format, text.trim()).ok())?;
+    // `ZonedDateTime::with` would keep the current offset, which may have changed since that time.
+    let zoned = now.date().to_datetime(time).to_zoned_datetime(now.time_zone().clone()).ok()?;
+    Some(zoned.timestamp().as_millisecond())
+}
+
 /// Formats epoch milliseconds as an RFC 3339 time in UTC, to the second.
 pub fn format_time(epoch_ms: i64) -> String {
     Timestamp::from_second(epoch_ms.div_euclid(1000))
@@ -49,6 +63,21 @@ pub fn format_time(epoch_ms: i64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn time_of_day_is_today_in_the_local_zone() {
+        let zone = jiff::tz::TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
+        for (now, text, expected) in [
+            ("2026-01-30T23:30:00Z", "14:02", Some("2026-01-31T13:02:00Z")),
+            ("2026-07-01T15:00:00Z", " 9:30:15", Some("2026-07-01T07:30:15Z")),
+            ("2026-03-29T12:00:00Z", "01:00", Some("2026-03-29T00:00:00Z")),
+            ("2026-07-01T15:00:00Z", "25:00", None),
+            ("2026-07-01T15:00:00Z", "14", None),
+        ] {
+            let now = now.parse::<Timestamp>().unwrap().to_zoned_datetime(zone.clone());
+            assert_eq!(time_on_day_of(text, &now).map(format_time).as_deref(), expected, "{text}");
+        }
+    }
 
     #[test]
     fn parses_durations_and_times_with_an_offset() {

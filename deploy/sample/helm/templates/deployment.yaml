@@ -66,7 +66,7 @@ spec:
                 - sh
                 - -c
                 {{- if $byRun }}
-                - rs-registry get {{ upper .Values.app }} "$POD_NAME" | grep -q " UP "
+                - rs-registry wait {{ upper .Values.app }} "$POD_NAME" --timeout 0s
                 {{- else }}
                 - {{ $curl }} "$RS_REGISTRY_URLS{{ $instance }}" | grep -q "<status>UP<"
                 {{- end }}

@@ -311,7 +311,7 @@ function changedAt({ status, lease, history }) {
 /** The begin of the history, then the events, each with its own key. `lease` is null if the instance is gone. */
 function historyLines({ events, more, since_ms: since, gaps = [] }, lease) {
   const lines = events.map((event) => [event.at_ms, words(event)]);
-  if (more === 0 && lease !== null && lease.registered_ms >= since && !events.some((event) => event.what === "registered_again")) {
+  if (more === 0 && lease !== null && lease.registered_ms >= since && !events.some((event) => event.what.startsWith("registered"))) {
     lines.push([lease.registered_ms, "registered"]);
   }
   const times = new Map();
@@ -333,6 +333,7 @@ function words(event) {
 function wordsOf(event) {
   if (event.what === "expired") return isCrash(event.what, event.reason) ? "crashed" : "lease expired";
   if (event.what === "cancelled") return "deregistered";
+  if (event.what === "registered") return "registered";
   const said = event.what === "registered_again" && event.fields.length === 0 ? ["registered again"] : [];
   const [before, after] = event.status;
   if (before !== after) said.push(`${statusWord(before)} → ${statusWord(after)}`);

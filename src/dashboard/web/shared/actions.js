@@ -128,7 +128,7 @@ export function ask(kind, given, onDone = () => {}) {
       if (objection) return objection;
       const denial = writeDenial(instances);
       if (denial !== "") return denial;
-      for (const change of changes) change.duration = duration.value;
+      for (const change of changes) Object.assign(change, { duration: duration.value, keepsMinimum: remaining?.keepsMinimum });
       const { problem, failed } = await run(kind, changes, reason.value.trim(), isAsked);
       failures = failed;
       return problem;

@@ -1,7 +1,7 @@
 // Drains instances, and shows which clients have yet to fetch the change.
 
 import { plural, span } from "./format.js";
-import { MAYBE_WRITTEN, each, presentOverride, refusal } from "./override.js";
+import { MAYBE_WRITTEN, each, presentOverride, reasonOf } from "./override.js";
 import { Progress } from "./progress.js";
 
 const PATIENCE_MS = 30_000;
@@ -44,7 +44,7 @@ export async function drain(instances, reason, { isWanted, onBegin, onEnd }) {
     if (problem !== undefined) return problem;
     if (!isWanted()) return null;
     const answer = await begin(instances, reason);
-    if (!answer.ok) return answer.problem ?? refusal(answer.status);
+    if (!answer.ok) return answer.problem ?? await reasonOf(answer);
     body = answer.body;
     const progress = new Progress({ isKept: true });
     const what = instances.length === 1 ? instances[0].id : plural(instances.length, "instance", "instances");
@@ -80,7 +80,8 @@ async function begin(instances, reason) {
   const patience = setTimeout(() => impatience.abort(), PATIENCE_MS);
   try {
     const headers = { "Content-Type": "application/json" };
-    return await fetch("api/drains", { method: "POST", headers, body: bodyOf(instances, reason), signal: impatience.signal });
+    const path = instances[0].keepsMinimum ? "api/drains?keep_minimum=yes" : "api/drains";
+    return await fetch(path, { method: "POST", headers, body: bodyOf(instances, reason), signal: impatience.signal });
   } catch {
     return { ok: false, problem: MAYBE_WRITTEN };
   } finally {
@@ -123,16 +124,17 @@ function described({ name, agent, read_ms_ago: ago, is_connected: isConnected })
   return isConnected ? who : `${who}, last fetch ${span(ago)} ago`;
 }
 
-function stateOf({ state, behind_count: behind = 0, silent_nodes: silent = [], left_ms: left = 0, advice = "" }) {
+function stateOf({ state, behind_count: behind = 0, silent_nodes: silent = [], left_ms: left = 0, advice = "", peers }) {
   switch (state) {
     case "waiting": {
       const nodes = silent.map(({ node_id: id }) => `node ${id} did not report its callers`);
+      nodes.push(...(peers?.unaccepted ?? []).map((peer) => `${peer} lacks the change`));
       const what = [...(behind > 0 ? [`${plural(behind, "caller still has", "callers still have")} a stale registry`] : []), ...nodes];
       return what.length > 0 ? `${what.join("; ")}. ${advice}` : "checking callers…";
     }
     case "settling": return `all callers are up to date; waiting ${span(left)} for client-side caches.`;
     case "drained": return "drained; every client has fetched the change.";
-    case "timed_out": return `not safe to stop yet: ${plural(behind, "caller did", "callers did")} not fetch the registry in time. ${advice}`;
+    case "timed_out": return `not safe to stop yet${behind > 0 ? `: ${plural(behind, "caller did", "callers did")} not fetch the registry in time` : ""}. ${advice}`;
     case "back_in_service": return "returned to service.";
     case "node_stops": return "this node is shutting down. Drain again on another node.";
     default: return "connection lost. The override remains; drain again to see which callers are stale.";

@@ -164,7 +164,9 @@ export class EventParts {
     } else {
       // Collapsed repeats record only the first few instances.
       const total = event.repeats && event.instances > event.ids.length ? Infinity : event.instances;
-      this.#showNames(event.ids, total, (id) => create("a", { href: linkToInstance(app, id), data: { instance: JSON.stringify([app, id]) } }, id));
+      /** @param {string} id */
+      const createLink = (id) => create("a", { href: linkToInstance(app, id), data: { instance: JSON.stringify([app, id]) } }, id);
+      this.#showNames(event.ids, total, createLink, event.repeats ? undefined : () => allIds(event));
     }
   }
 
@@ -187,14 +189,44 @@ export class EventParts {
    * @param {string[]} names
    * @param {number} total Infinity if it is unknown.
    * @param {(name: string) => HTMLElement} createLink
+   * @param {() => Promise<string[]>} [loadAll] Makes the rest a button that lists every name.
    */
-  #showNames(names, total, createLink) {
+  #showNames(names, total, createLink, loadAll) {
     const signature = JSON.stringify([names, total]);
     if (this.#namesSignature === signature) return;
     this.#namesSignature = signature;
     const listed = names.slice(0, MAX_LISTED_NAMES);
-    const links = listed.flatMap((name, index) => (index > 0 ? [", ", createLink(name)] : [createLink(name)]));
-    const rest = total === Infinity ? " and others" : ` and ${count(total - listed.length)} more`;
-    this.names.replaceChildren(...links, listed.length > 0 && total > listed.length ? rest : "");
+    /** @param {string[]} shown */
+    const linksOf = (shown) => shown.flatMap((name, index) => (index > 0 ? [", ", createLink(name)] : [createLink(name)]));
+    this.names.replaceChildren(...linksOf(listed));
+    if (listed.length === 0 || total <= listed.length) return;
+    const rest = total === Infinity ? "and others" : `and ${count(total - listed.length)} more`;
+    if (loadAll === undefined) {
+      this.names.append(" ", rest);
+      return;
+    }
+    const link = create("a", { href: "#" }, rest);
+    link.addEventListener("click", async (click) => {
+      click.preventDefault();
+      click.stopPropagation();
+      const all = await loadAll().catch(() => []);
+      if (all.length === 0) setText(link, `${rest} (loading failed; try again)`);
+      else if (this.#namesSignature === signature) this.names.replaceChildren(...linksOf(all));
+    });
+    this.names.append(" ", link);
   }
+}
+
+/**
+ * Every instance of a row, which itself lists only the first few.
+ * @param {EventRow} event
+ * @returns {Promise<string[]>}
+ */
+async function allIds(event) {
+  if (event.ids.length >= event.instances) return event.ids;
+  const query = { app: event.app ?? "", kind: event.kind, since: `${event.first_ms}`, until: `${event.at_ms}`, limit: "200", ids: "yes" };
+  const response = await fetch(`api/changes?${new URLSearchParams(query)}`);
+  /** @type {{changes: EventRow[]}} */
+  const { changes } = await response.json();
+  return changes.find((row) => row.exact_seq === event.exact_seq)?.ids ?? [];
 }

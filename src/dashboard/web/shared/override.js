@@ -18,7 +18,7 @@ export const MAYBE_WRITTEN = "The node did not respond. The write may have been 
 export const refusal = (status) => ANSWERS[status] ?? `The node responded with ${status}.`;
 
 /** The node's own explanation of a rejected request, if it gave one. */
-async function reasonOf(answer) {
+export async function reasonOf(answer) {
   const type = answer.headers.get("Content-Type") ?? "";
   let told = "";
   if (type.startsWith("application/json")) told = (await answer.json().catch(() => null))?.error ?? "";
@@ -44,7 +44,7 @@ export const pathOf = ({ app, id }) => `eureka/apps/${encodeURIComponent(app)}/$
 
 /** The request that sets the override of an instance for its `duration` or indefinitely, or removes it if `to` is null. */
 export function requestFor(instance, to, reason) {
-  const query = `${new URLSearchParams({ ...(to === null ? {} : { value: to, until: instance.duration || "removed" }), ...(reason ? { reason } : {}) })}`;
+  const query = `${new URLSearchParams({ ...(to === null ? {} : { value: to, until: instance.duration || "removed" }), ...(instance.keepsMinimum ? { keep_minimum: "yes" } : {}), ...(reason ? { reason } : {}) })}`;
   return { method: to === null ? "DELETE" : "PUT", path: `${pathOf(instance)}/status${query && `?${query}`}` };
 }
 

@@ -21,11 +21,16 @@ export function begin(findApplications, read) {
 /** The applications of which somebody is up, and nobody stays. */
 const leftEmpty = (left) => left.filter(({ stay, up }) => stay === 0 && up > 0).map(({ app }) => app);
 
+/** The applications that lose a healthy instance, and keep none or fewer than their min-instances. */
+const leftShort = (left) => left.filter(({ stay, up, minimum }) => stay < minimum && stay < up);
+
 /** What remains of the applications without these instances; empty if that is not known. */
 export function rest(instances) {
   const left = remaining(instances).filter(({ isKnown }) => isKnown);
   const empty = leftEmpty(left);
   if (empty.length > 0) return `${empty.join(", ")} will have no healthy instances`;
+  const short = leftShort(left).map(({ app, stay, minimum }) => `${app} keeps ${count(stay)} healthy, below its min-instances of ${count(minimum)}`);
+  if (short.length > 0) return short.join("; ");
   const more = left.length > MOST_DESCRIBED ? `; and ${count(left.length - MOST_DESCRIBED)} more` : "";
   return left.slice(0, MOST_DESCRIBED).map(({ app, stay, total, zones, emptied }) => {
     const lost = emptied.length > MOST_DESCRIBED ? [`${emptied.length} zones`] : emptied;
@@ -44,7 +49,7 @@ function remaining(instances) {
     const zones = Object.entries(found?.zones ?? {}).filter(([, [upThere]]) => upThere > 0);
     const emptied = zones.filter(([name, [upThere]]) => going.filter(({ zone }) => zone === name).length >= upThere).map(([name]) => name);
     const stay = Math.max(0, up - going.length);
-    return { app, up, total: found?.total ?? instances.length, stay, zones: zones.length, emptied, isKnown: found !== undefined };
+    return { app, up, total: found?.total ?? instances.length, stay, minimum: found?.min_instances ?? 1, zones: zones.length, emptied, isKnown: found !== undefined };
   });
 }
 
@@ -70,7 +75,8 @@ export class Remaining {
     // Somebody may be typing.
     if (text === this.#text) return;
     this.#text = text;
-    const empty = leftEmpty(remaining(instances));
+    const left = remaining(instances);
+    const empty = leftShort(left).map(({ app }) => app);
     if (empty.length === 0) {
       this.#needed = null;
       this.element.replaceChildren(text && element("p", { className: "rest" }, `${text}.`));
@@ -78,8 +84,13 @@ export class Remaining {
     }
     this.#needed = empty.length === 1 ? empty[0] : `${empty.length} applications`;
     this.element.replaceChildren(
-      element("p", { className: "failed" }, `${instances.length === 1 ? "This is the last healthy instance. " : ""}${text}.`),
+      element("p", { className: "failed" }, `${instances.length === 1 && leftEmpty(left).length > 0 ? "This is the last healthy instance. " : ""}${text}.`),
       element("label", {}, `Type ${this.#needed} to confirm`, this.#typed));
+  }
+
+  /** Whether the node must reject the action if too few instances remain by then. False once a name was required. */
+  get keepsMinimum() {
+    return this.#needed === null;
   }
 
   /** Why the action must not begin yet, or null. */

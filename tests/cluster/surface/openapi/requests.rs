@@ -203,7 +203,7 @@ fn minimal_body(server: &Server, operation_id: &str) -> Value {
             json!({"key": "unknown"})
         }
         "silenceAlert" => json!({"key": "unknown", "duration": "1h", "reason": "test"}),
-        "drainInstances" => json!({"instances": []}),
+        "drainInstances" | "setStatusOverrides" => json!({"instances": []}),
         "replicateBatch" => json!({"replicationList": []}),
         "registerInstance" => json!({
             "instance": {"app": ABSENT, "hostName": "a", "ipAddr": "10.0.0.1", "dataCenterInfo": {"name": "MyOwn"}},

@@ -75,7 +75,9 @@ pub(crate) fn describe_pending_callers(line: &DrainStatus) -> String {
         describe_callers(line.behind.as_deref().unwrap_or_default(), line.behind_count.unwrap_or_default());
     let unresponsive =
         (!nodes.is_empty()).then(|| format!("unreported callers of node {}", nodes.join(", ")));
-    let pending = callers.into_iter().chain(unresponsive).collect::<Vec<_>>().join("; and ");
+    let peers =
+        line.peers.iter().flat_map(|peers| &peers.unaccepted).map(|peer| format!("the peer {}", plain(peer)));
+    let pending = callers.into_iter().chain(unresponsive).chain(peers).collect::<Vec<_>>().join("; and ");
     match &line.advice {
         Some(advice) => format!("{pending}. {}", plain(advice)),
         None => pending,

@@ -3,13 +3,13 @@
 use clap::Args;
 use hyper::Method;
 use rs_registry_api::changes::{ChangeKind, ChangeList, ChangeRow, FieldDiff, HistoryGap};
-use rs_registry_support::input::{PointInTime, TimeError, format_time, integer_in_range};
+use rs_registry_support::input::{PointInTime, TimeError, format_time, integer_in_range, local_time_today};
 use serde_json::Value;
 
 use super::tables::{describe_author, describe_expiry, format_duration};
 use super::{GetArgs, RequestSubject, encode_segment, request};
 use crate::cli::admin_client::{AdminClient, parse};
-use crate::cli::{plain, print, print_to_stderr, table};
+use crate::cli::{one_line, plain, print, print_to_stderr, table};
 
 const HEADER: [&str; 5] = ["time", "ago", "application", "instances", "event"];
 /// The most that a node returns.
@@ -19,7 +19,7 @@ const DEFAULT_LIMIT_WITH_SINCE: usize = 10_000;
 #[derive(Debug, Default, PartialEq, Eq, Args)]
 #[command(next_help_heading = "Options for events (get changes)")]
 pub(super) struct ChangesArgs {
-    /// List events from this time on: a duration such as 12h, or an RFC 3339 time such as 2026-01-31T03:00:00Z
+    /// List events from this time on: a duration such as 12h, a local time of today such as 14:02, or an RFC 3339 time such as 2026-01-31T03:00:00Z
     #[arg(long, value_name = "TIME", value_parser = checked_time)]
     since: Option<String>,
 
@@ -44,8 +44,12 @@ pub(super) struct ChangesArgs {
     limit: Option<u32>,
 }
 
-/// The node resolves a duration, because the cluster's clock may differ from this machine's.
+/// The node resolves a duration, because the cluster's clock may differ from this machine's. Only this machine knows the
+/// user's time zone.
 fn checked_time(text: &str) -> Result<String, TimeError> {
+    if let Some(epoch_ms) = local_time_today(text) {
+        return Ok(format_time(epoch_ms));
+    }
     text.parse::<PointInTime>().map(|_| text.trim().to_owned())
 }
 
@@ -57,13 +61,15 @@ pub(super) async fn get(client: &AdminClient, args: &GetArgs) -> anyhow::Result<
     let query: String = filters.map(|(name, value)| format!("&{name}={}", encode_segment(value))).collect();
     let default_limit = if since.is_some() { DEFAULT_LIMIT_WITH_SINCE } else { PAGE_ROWS };
     let limit = limit.map_or(default_limit, |limit| limit as usize);
-    let path = |rows: usize| format!("/api/changes?limit={}{query}", rows.min(PAGE_ROWS));
-    let mut body = request(client, Method::GET, &path(limit), RequestSubject::Nodes).await?;
-    let listed = |body: &Value| body["changes"].as_array().map_or(0, Vec::len);
-    while let Some(next) = body["next"].as_u64().filter(|_| listed(&body) < limit) {
-        let next_path = format!("{}&before={next}", path(limit - listed(&body)));
-        let page = request(client, Method::GET, &next_path, RequestSubject::Nodes).await?;
-        append_page(&mut body, &page);
+    let mut body = fetch(client, &query, limit).await?;
+    // Only then, because older nodes reject the parameter.
+    if parse::<ChangeList>(&body)?.changes.iter().any(lacks_ids) {
+        match fetch(client, &format!("{query}&ids=yes"), limit).await {
+            Ok(complete) => body = complete,
+            Err(error) => {
+                print_to_stderr(&format!("warning: cannot list every instance: {}", one_line(&error)))
+            }
+        }
     }
     if args.output.is_json() {
         return args.output.print_if_json(&body);
@@ -74,6 +80,22 @@ pub(super) async fn get(client: &AdminClient, args: &GetArgs) -> anyhow::Result<
         since.as_ref().and_then(|it| it.parse::<PointInTime>().ok()).map(|it| it.epoch_ms(list.now_ms));
     notes(&list, since_ms).iter().for_each(|note| print_to_stderr(note));
     Ok(())
+}
+
+async fn fetch(client: &AdminClient, query: &str, limit: usize) -> anyhow::Result<Value> {
+    let path = |rows: usize| format!("/api/changes?limit={}{query}", rows.min(PAGE_ROWS));
+    let mut body = request(client, Method::GET, &path(limit), RequestSubject::Nodes).await?;
+    let listed = |body: &Value| body["changes"].as_array().map_or(0, Vec::len);
+    while let Some(next) = body["next"].as_u64().filter(|_| listed(&body) < limit) {
+        let next_path = format!("{}&before={next}", path(limit - listed(&body)));
+        let page = request(client, Method::GET, &next_path, RequestSubject::Nodes).await?;
+        append_page(&mut body, &page);
+    }
+    Ok(body)
+}
+
+fn lacks_ids(change: &ChangeRow) -> bool {
+    change.repeats.is_none() && change.instances > change.ids.len() as u64
 }
 
 /// Works on JSON, so that the fields of a newer server are preserved.
@@ -101,18 +123,28 @@ fn notes(list: &ChangeList, since_ms: Option<i64>) -> Vec<String> {
 }
 
 fn change_table(list: &ChangeList) -> String {
-    let mut rows: Vec<_> = list.changes.iter().map(|change| (change.at_ms, change_cells(change))).collect();
+    let mut rows: Vec<_> = list
+        .changes
+        .iter()
+        .map(|change| (change.at_ms, change_cells(change), instance_cells(change)))
+        .collect();
     for gap in &list.gaps {
-        rows.insert(rows.partition_point(|(at_ms, _)| *at_ms > gap.to_ms), (gap.to_ms, gap_cells(gap)));
+        rows.insert(
+            rows.partition_point(|(at_ms, ..)| *at_ms > gap.to_ms),
+            (gap.to_ms, gap_cells(gap), Vec::new()),
+        );
     }
     let mut lines = vec![HEADER.map(str::to_owned)];
-    lines.extend(rows.into_iter().map(|(at_ms, [app, instances, event])| {
-        [format_time(at_ms), format_duration(list.now_ms.saturating_sub(at_ms)), app, instances, event]
-    }));
+    for (at_ms, [app, event], instances) in rows {
+        let mut instances = instances.into_iter();
+        let ago = format_duration(list.now_ms.saturating_sub(at_ms));
+        lines.push([format_time(at_ms), ago, app, instances.next().unwrap_or_default(), event]);
+        lines.extend(instances.map(|id| [String::new(), String::new(), String::new(), id, String::new()]));
+    }
     table(&lines, "")
 }
 
-fn gap_cells(HistoryGap { from_ms, cause, .. }: &HistoryGap) -> [String; 3] {
+fn gap_cells(HistoryGap { from_ms, cause, .. }: &HistoryGap) -> [String; 2] {
     let cause = match cause.as_str() {
         "snapshot" => "this node caught up from a snapshot",
         "not_recorded" => "this node recorded none",
@@ -123,17 +155,22 @@ fn gap_cells(HistoryGap { from_ms, cause, .. }: &HistoryGap) -> [String; 3] {
     };
     let period =
         if *from_ms == 0 { "before this".to_owned() } else { format!("since {}", format_time(*from_ms)) };
-    [String::new(), String::new(), format!("GAP: events {period} may be missing; {}", plain(cause))]
+    [String::new(), format!("GAP: events {period} may be missing; {}", plain(cause))]
 }
 
-/// The description comes last, so that a long one does not widen the other rows.
-fn change_cells(change: &ChangeRow) -> [String; 3] {
-    let instances = match (change.instances, change.ids.first()) {
-        (0, _) | (_, None) => String::new(),
-        (1, Some(id)) => plain(id),
-        (_, Some(id)) if change.repeats.is_some() => format!("{} and others", plain(id)),
-        (number, Some(id)) => format!("{} and {} more", plain(id), number - 1),
-    };
+/// One line for each instance of a row.
+fn instance_cells(change: &ChangeRow) -> Vec<String> {
+    let mut cells: Vec<String> = change.ids.iter().map(|id| plain(id)).collect();
+    match change.instances.saturating_sub(cells.len() as u64) {
+        0 => {}
+        _ if change.repeats.is_some() => cells.push("and others".to_owned()),
+        unlisted => cells.push(format!("and {unlisted} more")),
+    }
+    cells
+}
+
+/// The application and the description. That comes last, so that a long one does not widen the other rows.
+fn change_cells(change: &ChangeRow) -> [String; 2] {
     let mut event = plain(&describe(change));
     if let Some(until_ms) = change.until_ms {
         event += &format!(" until {}", format_time(until_ms));
@@ -151,7 +188,14 @@ fn change_cells(change: &ChangeRow) -> [String; 3] {
         (count > 1).then(|| format!("; {count} times in {}", earlier(change.first_ms))),
     ];
     event.extend(details.into_iter().flatten());
-    [change.app.as_deref().map(plain).unwrap_or_default(), instances, event]
+    [change.app.as_deref().map(plain).unwrap_or_default(), event]
+}
+
+pub(super) fn describe_fields(fields: &[FieldDiff]) -> String {
+    let describe = |FieldDiff { name, old, new, .. }: &FieldDiff| {
+        format!("{name}: {} -> {}", old.as_deref().unwrap_or("none"), new.as_deref().unwrap_or("none"))
+    };
+    fields.iter().map(describe).collect::<Vec<_>>().join(", ")
 }
 
 fn describe(ChangeRow { kind, details, reason, .. }: &ChangeRow) -> String {
@@ -180,8 +224,7 @@ fn describe(ChangeRow { kind, details, reason, .. }: &ChangeRow) -> String {
         }
         (ChangeKind::Status, _) => format!("{} -> {}", word(&old_status), word(&new_status)),
         (ChangeKind::Metadata | ChangeKind::Document, _) => {
-            let field = |it: &FieldDiff| format!("{}: {} -> {}", it.name, word(&it.old), word(&it.new));
-            details.diff.fields.iter().flatten().map(field).collect::<Vec<_>>().join(", ")
+            describe_fields(details.diff.fields.as_deref().unwrap_or_default())
         }
         (ChangeKind::SelfPreservation, _) if details.begins == Some(true) => {
             "self-preservation started".to_owned()
@@ -244,7 +287,9 @@ mod tests {
             [
                 "time|ago|application|instances|event",
                 "1970-01-01T02:46:39Z|1 s|node 3 is unreachable",
-                "1970-01-01T02:44:40Z|2 min|ORDERS|o-1 and 2 more|drain: none -> yes\u{fffd}; 3 times in 30 s",
+                "1970-01-01T02:44:40Z|2 min|ORDERS|o-1|drain: none -> yes\u{fffd}; 3 times in 30 s",
+                "o-2",
+                "o-3",
                 "1970-01-01T02:43:20Z|3 min|ORDERS|o-4|crashed (probe: connection refused); last heartbeat 2 s earlier",
                 "1970-01-01T00:01:00Z|2 h|GAP: events since 1970-01-01T00:00:01Z may be missing; this node caught up \
                  from a snapshot",

@@ -11,14 +11,12 @@ use serde_json::json;
 use super::listing::application_ids;
 use super::{RequestSubject, encode_segment, instance_path, not_found_message, reason, request};
 use crate::cli::admin_client::{
-    AdminClient, AdminResponse, REQUEST_TIMEOUT, UNEXPECTED_RESPONSE, USER_AGENT, UrlFailures,
+    AdminClient, AdminResponse, MAX_RESPONSE_BYTES, REQUEST_TIMEOUT, USER_AGENT, UrlFailures,
 };
 use crate::cli::nodes::NodesArgs;
 use crate::cli::output::OutputArgs;
 use crate::cli::print_to_stderr;
 
-/// Enough for two million instances.
-const MAX_LISTING_BYTES: usize = 1 << 30;
 /// Concurrent writes share a log entry.
 const CONCURRENT_REQUESTS: usize = 32;
 
@@ -116,11 +114,11 @@ async fn list_ids_at(client: &AdminClient, url: &ServerUrl, path: &str) -> anyho
         .header(header::ACCEPT, "application/json")
         .header(HeaderName::from_static("x-eureka-accept"), "compact")
         .header(header::USER_AGENT, USER_AGENT);
-    let response = client.client.send(request, REQUEST_TIMEOUT, MAX_LISTING_BYTES).await?;
+    let response = client.client.send(request, REQUEST_TIMEOUT, MAX_RESPONSE_BYTES).await?;
     match response.status {
         StatusCode::OK => {}
         StatusCode::NOT_FOUND => return Ok(Vec::new()),
         _ => drop(AdminResponse::new(client, url, &response).into_body()?),
     }
-    application_ids(&response.body).context(UNEXPECTED_RESPONSE)
+    application_ids(&response.body)
 }

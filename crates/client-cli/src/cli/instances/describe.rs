@@ -13,6 +13,7 @@ use rs_registry_api::instances::{
 use rs_registry_support::input::format_time;
 use serde_json::{Value, json};
 
+use super::changes::describe_fields;
 use super::tables::{describe_author, describe_expiry, format_duration};
 use super::{ReadSource, encode_segment, not_found_message, provisional};
 use crate::cli::admin_client::{AdminClient, parse};
@@ -121,6 +122,8 @@ fn describe_registered(
     let addresses =
         detail.facts.iter().filter(|(name, _)| ["Address", "Port", "Secure port", "Zone"].contains(&&**name));
     rows.extend(addresses.map(|(name, value)| row(name, value)));
+    let version = detail.metadata.iter().find(|(key, _)| key == "version");
+    rows.extend(version.map(|(_, version)| row("Version", version)));
     rows.push(row("Status", &describe_status(detail, now_ms)));
     rows.extend(changes.iter().map(provisional_row));
     rows.push(row("Registered", &ago(lease.registered_ms, now_ms)));
@@ -249,12 +252,15 @@ fn event_table(history: &InstanceHistory) -> String {
 
 fn describe_event(event: &InstanceEvent) -> String {
     let diff = &event.diff;
+    let fields = diff.fields.as_deref().unwrap_or_default();
     let what = match (event.what.as_str(), &diff.status, &diff.overridden) {
         ("expired", ..) => describe_expiry(event.reason.as_deref()).to_owned(),
         ("cancelled", ..) => "deregistered".to_owned(),
         (_, Some((old, new)), _) if old != new => format!("{old} -> {new}"),
         (_, _, Some((old, Some(new)))) if old.as_ref() != Some(new) => format!("override {new}"),
         (_, _, Some((Some(_), None))) => "override removed".to_owned(),
+        _ if !fields.is_empty() => describe_fields(fields),
+        ("registered", ..) => "registered".to_owned(),
         ("registered_again", ..) => "registered again".to_owned(),
         _ => "updated".to_owned(),
     };

@@ -1,15 +1,17 @@
 //! Extracts instances from Eureka responses and formats them as a table.
 
 use std::collections::BTreeMap;
+use std::mem::take;
 
-use serde::Deserialize;
-use serde_json::Value;
+use anyhow::Context;
+use serde::{Deserialize, Serialize, Serializer, ser};
+use serde_json::value::RawValue;
+use serde_json::{Map, Value};
 
 use super::overdue::OverdueInstances;
-use crate::cli::admin_client::parse;
+use super::selection::Selector;
+use crate::cli::admin_client::{UNEXPECTED_RESPONSE, parse};
 use crate::cli::{plain, table};
-
-const HEADER: [&str; 6] = ["application", "instance", "status", "address", "zone", "healthy"];
 
 /// The part of a Eureka instance document that the commands use. Servers send numbers as either numbers or strings.
 #[derive(Debug, Default, Deserialize)]
@@ -35,31 +37,93 @@ struct ListedPort {
     number: Value,
 }
 
-/// A full registry, application or single-instance response.
-#[derive(Deserialize)]
-struct Listing {
-    applications: Option<ListedRegistry>,
-    application: Option<ListedApplication>,
-    instance: Option<ListedInstance>,
+/// A full registry, application or single-instance response, with each instance as an `I`.
+#[derive(Deserialize, Serialize)]
+struct Listing<I> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    applications: Option<ListedRegistry<I>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    application: Option<ListedApplication<I>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    instance: Option<I>,
 }
 
-#[derive(Deserialize)]
-struct ListedRegistry {
-    #[serde(default)]
-    application: Vec<ListedApplication>,
+#[derive(Deserialize, Serialize)]
+struct ListedRegistry<I> {
+    #[serde(default, rename = "versions__delta")]
+    version: Value,
+    #[serde(default, rename = "apps__hashcode")]
+    hash_code: Value,
+    #[serde(default = "Vec::new")]
+    application: Vec<ListedApplication<I>>,
 }
 
-#[derive(Deserialize)]
-struct ListedApplication {
+#[derive(Deserialize, Serialize)]
+struct ListedApplication<I> {
     #[serde(default)]
-    instance: Vec<ListedInstance>,
+    name: Value,
+    #[serde(default = "Vec::new")]
+    instance: Vec<I>,
+}
+
+impl<I> Listing<I> {
+    fn into_instances(self) -> Vec<I> {
+        let applications =
+            self.applications.into_iter().flat_map(|all| all.application).chain(self.application);
+        applications.flat_map(|application| application.instance).chain(self.instance).collect()
+    }
+}
+
+/// An instance document that stays text until it is printed, because a tree of the whole registry is ten times as large.
+#[derive(Deserialize)]
+#[serde(transparent)]
+struct AnnotatedInstance<'a> {
+    #[serde(borrow)]
+    document: &'a RawValue,
+    #[serde(skip)]
+    is_healthy: Option<bool>,
+}
+
+impl Serialize for AnnotatedInstance<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut fields: Map<String, Value> =
+            serde_json::from_str(self.document.get()).map_err(ser::Error::custom)?;
+        fields.insert("healthy".to_owned(), self.is_healthy.into());
+        fields.serialize(serializer)
+    }
+}
+
+/// A Eureka response with only the selected instances, each with the field `healthy`.
+pub(super) fn to_json(
+    body: &[u8],
+    selector: &Selector<'_>,
+    overdue: &OverdueInstances,
+) -> anyhow::Result<String> {
+    let mut listing: Listing<AnnotatedInstance<'_>> =
+        serde_json::from_slice(body).context(UNEXPECTED_RESPONSE)?;
+    let annotate = |annotated: &mut AnnotatedInstance<'_>| -> anyhow::Result<bool> {
+        let instance = serde_json::from_str(annotated.document.get()).context(UNEXPECTED_RESPONSE)?;
+        annotated.is_healthy = overdue.is_healthy(&instance);
+        Ok(selector.includes(&instance))
+    };
+    let all = listing.applications.iter_mut().flat_map(|all| &mut all.application);
+    for application in all.chain(&mut listing.application) {
+        for mut instance in take(&mut application.instance) {
+            if annotate(&mut instance)? {
+                application.instance.push(instance);
+            }
+        }
+    }
+    if let Some(all) = &mut listing.applications {
+        all.application.retain(|application| !application.instance.is_empty());
+    }
+    listing.instance.as_mut().map(annotate).transpose()?;
+    Ok(serde_json::to_string_pretty(&listing)? + "\n")
 }
 
 /// The instance IDs in the response for one application.
-pub(super) fn application_ids(body: &[u8]) -> serde_json::Result<Vec<String>> {
-    let listing: Listing = serde_json::from_slice(body)?;
-    let instances = listing.application.iter().flat_map(|application| &application.instance);
-    Ok(instances.map(|instance| instance.id().to_owned()).collect())
+pub(super) fn application_ids(body: &[u8]) -> anyhow::Result<Vec<String>> {
+    Ok(from_bytes(body)?.iter().map(|instance| instance.id().to_owned()).collect())
 }
 
 impl ListedInstance {
@@ -103,13 +167,19 @@ fn unquoted(number: &Value) -> String {
 
 /// The instances in any Eureka response.
 pub(crate) fn instances(document: &Value) -> anyhow::Result<Vec<ListedInstance>> {
-    let Listing { applications, application, instance } = parse(document)?;
-    let applications = applications.into_iter().flat_map(|all| all.application).chain(application);
-    Ok(applications.flat_map(|application| application.instance).chain(instance).collect())
+    Ok(parse::<Listing<ListedInstance>>(document)?.into_instances())
+}
+
+pub(super) fn from_bytes(body: &[u8]) -> anyhow::Result<Vec<ListedInstance>> {
+    let listing: Listing<ListedInstance> = serde_json::from_slice(body).context(UNEXPECTED_RESPONSE)?;
+    Ok(listing.into_instances())
 }
 
 pub(super) fn instance_table(instances: &[ListedInstance], overdue: &OverdueInstances) -> String {
-    let mut lines = vec![HEADER.map(str::to_owned)];
+    let has_versions = instances.iter().any(|instance| instance.metadata("version").is_some());
+    let version = if has_versions { "version" } else { "" };
+    let mut lines =
+        vec![["application", "instance", "status", "address", "zone", "healthy", version].map(str::to_owned)];
     lines.extend(instances.iter().map(|instance| line(instance, overdue)));
     table(&lines, "")
 }
@@ -126,7 +196,7 @@ pub(super) fn application_table(instances: &[ListedInstance], overdue: &OverdueI
     table(&lines, "")
 }
 
-fn line(instance: &ListedInstance, overdue: &OverdueInstances) -> [String; 6] {
+fn line(instance: &ListedInstance, overdue: &OverdueInstances) -> [String; 7] {
     let status = format!("{}{}", instance.status, if instance.is_overridden() { " (set)" } else { "" });
     let address = format!("{}:{}", instance.host_name.as_deref().unwrap_or_default(), instance.port());
     let healthy = match overdue.is_healthy(instance) {
@@ -135,7 +205,16 @@ fn line(instance: &ListedInstance, overdue: &OverdueInstances) -> [String; 6] {
         Some(false) => "no",
         None => "unknown",
     };
-    [&instance.app, instance.id(), &status, &address, instance.zone().unwrap_or("-"), healthy].map(plain)
+    [
+        &instance.app,
+        instance.id(),
+        &status,
+        &address,
+        instance.zone().unwrap_or("-"),
+        healthy,
+        instance.metadata("version").unwrap_or_default(),
+    ]
+    .map(plain)
 }
 
 #[cfg(test)]

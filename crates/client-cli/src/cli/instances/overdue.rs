@@ -19,14 +19,18 @@ pub(super) struct OverdueInstances {
 impl OverdueInstances {
     /// A failure is only a warning, because scripts depend on the other columns.
     pub(super) async fn fetch(client: &AdminClient, app: Option<&str>) -> Self {
-        match fetch_page(client, app).await {
-            Ok(page) => Self::from_page(page),
+        match Self::try_fetch(client, app).await {
+            Ok(overdue) => overdue,
             Err(error) => {
                 let reason = plain(&one_line(&error));
                 print_to_stderr(&format!("warning: the health of some instances is unknown: {reason}"));
                 Self::default()
             }
         }
+    }
+
+    pub(super) async fn try_fetch(client: &AdminClient, app: Option<&str>) -> anyhow::Result<Self> {
+        fetch_page(client, app).await.map(Self::from_page)
     }
 
     pub(super) fn from_page(page: InstancePage<'_>) -> Self {

@@ -12,6 +12,8 @@ use crate::cli::{plain, print_to_stderr};
 pub(crate) struct ReadSource {
     /// Tries the chosen node first.
     pub client: AdminClient,
+    /// The position of that node among the URLs.
+    pub index: usize,
     status: Option<ClusterStatus>,
 }
 
@@ -65,7 +67,8 @@ impl ReadSource {
             }
         }
         let (index, status) = best.unzip();
-        Self { client: client.starting_at(index.unwrap_or(0)), status }
+        let index = index.unwrap_or(0);
+        Self { client: client.starting_at(index), index, status }
     }
 
     async fn unlisted_leader(&self) -> Option<Self> {

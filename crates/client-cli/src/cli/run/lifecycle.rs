@@ -27,6 +27,7 @@ pub(crate) struct DrainConfig {
     pub timeout: Duration,
     /// How long to wait for clients of Eureka peers and other sites. `None` uses their worst-case delay.
     pub peer_wait: Option<Duration>,
+    pub has_known_callers: bool,
 }
 
 #[derive(Debug)]
@@ -46,6 +47,8 @@ pub(crate) enum DrainOutcome {
     /// Local callers have the change; peers' callers may need up to `worst_case`. The settle time follows.
     PeersPending {
         worst_case: Duration,
+        /// When the peers had accepted the change, from the start of this attempt.
+        accepted_after: Duration,
     },
     /// The drain timed out. The string describes the callers that have not seen the change.
     TimedOut(String),
@@ -345,12 +348,12 @@ impl Lifecycle {
                 self.log(format!("all callers have the change; {}", self.stop_description()));
                 self.stop(true, now);
             }
-            DrainOutcome::PeersPending { worst_case } => {
+            DrainOutcome::PeersPending { worst_case, accepted_after } => {
+                let accepted_at = drain.requested_at + accepted_after;
                 // Time spent on failed attempts does not count: the instance may still have been in service.
-                let timeout = (drain.started_at + drain.config.timeout).saturating_sub(drain.requested_at);
+                let timeout = (drain.started_at + drain.config.timeout).saturating_sub(accepted_at);
                 let wait = PeerWait::new(worst_case, drain.config.peer_wait, timeout);
-                drain.step =
-                    DrainStep::WaitUntil(now.max(drain.requested_at + wait.duration) + drain.config.settle);
+                drain.step = DrainStep::WaitUntil(now.max(accepted_at + wait.duration) + drain.config.settle);
                 self.log(wait.warning());
             }
             DrainOutcome::TimedOut(callers) => {

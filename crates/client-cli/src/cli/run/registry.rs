@@ -191,20 +191,33 @@ impl RegistryClient {
             // Callers may still have the instance cached.
             return Ok(DrainOutcome::Untracked);
         }
-        let deadline = Instant::now() + config.timeout;
+        let started_at = Instant::now();
+        // The node only confirms that its peers have the change. This process then waits for their clients.
+        let peer_wait = if config.peer_wait == Some(Duration::ZERO) { "0ms" } else { "1ms" };
+        let known_callers = if config.has_known_callers { "yes" } else { "no" };
+        let mut request_duration = MAX_DRAIN_REQUEST_DURATION;
+        let mut peers_accepted_after = None;
         loop {
-            let left = deadline.saturating_duration_since(Instant::now());
-            let timeout = left.min(MAX_DRAIN_REQUEST_DURATION);
+            let elapsed = started_at.elapsed();
+            let left = config.timeout.saturating_sub(elapsed);
+            let timeout = left.min(request_duration);
             let path = format!(
-                "{}/status?value=OUT_OF_SERVICE&wait=readers&settle=0ms&peer_wait=0ms&timeout={}ms",
+                "{}/status?value=OUT_OF_SERVICE&wait=readers&settle=0ms&peer_wait={peer_wait}\
+                 &known_callers={known_callers}&timeout={}ms",
                 self.path(),
                 timeout.as_millis()
             );
             let response = self
                 .send(ClientRequest::new(Method::PUT, &node, path), timeout + DRAIN_RESPONSE_GRACE)
                 .await?;
-            match drain_outcome(&response) {
-                Some(DrainOutcome::TimedOut(_)) if left > timeout => {}
+            let status: DrainStatus = parse(&response.body).unwrap_or_default();
+            if let Some(peers) = status.peers.as_ref().filter(|peers| peers.unaccepted.is_empty()) {
+                peers_accepted_after.get_or_insert(elapsed + Duration::from_millis(peers.accepted_after_ms));
+            }
+            match drain_outcome(&response, peers_accepted_after.unwrap_or_default()) {
+                Some(DrainOutcome::TimedOut(_)) if left > timeout => {
+                    request_duration = next_request_duration(&status)
+                }
                 Some(DrainOutcome::Complete) => {
                     sleep(config.settle).await;
                     return Ok(DrainOutcome::Complete);
@@ -230,14 +243,27 @@ impl RegistryClient {
     }
 }
 
+/// Each request waits for the callers of a stopped node from its own start, so one request must outlast that wait.
+fn next_request_duration(status: &DrainStatus) -> Duration {
+    const MARGIN: Duration = Duration::from_secs(3);
+    let longest_ms = status.unreported_nodes.iter().flatten().map(|node| node.left_ms).max();
+    match longest_ms {
+        Some(left_ms) if status.behind_count == Some(0) && !status.awaits_only_stuck_callers() => {
+            Duration::from_millis(status.elapsed_ms + left_ms) + MARGIN
+        }
+        _ => MAX_DRAIN_REQUEST_DURATION,
+    }
+}
+
 /// Returns `None` if the response is not a drain result.
-fn drain_outcome(response: &AdminResponse) -> Option<DrainOutcome> {
+fn drain_outcome(response: &AdminResponse, accepted_after: Duration) -> Option<DrainOutcome> {
     let status: DrainStatus = parse(&response.body).unwrap_or_default();
     match (response.status, status.state) {
         (StatusCode::OK, DrainState::Drained) => Some(match status.peers {
-            Some(peers) => {
-                DrainOutcome::PeersPending { worst_case: Duration::from_millis(peers.worst_case_ms) }
-            }
+            Some(peers) => DrainOutcome::PeersPending {
+                worst_case: Duration::from_millis(peers.worst_case_ms),
+                accepted_after,
+            },
             None => DrainOutcome::Complete,
         }),
         (StatusCode::GATEWAY_TIMEOUT, DrainState::TimedOut) => {
@@ -276,7 +302,8 @@ mod tests {
 
     #[test]
     fn drain_response_lists_pending_callers() {
-        let outcome = |status, body| drain_outcome(&AdminResponse { status, body, auth_failure: None });
+        let outcome =
+            |status, body| drain_outcome(&AdminResponse { status, body, auth_failure: None }, Duration::ZERO);
         let drained = json!({"state": "drained", "index": 7});
         assert_eq!(outcome(StatusCode::OK, drained), Some(DrainOutcome::Complete));
         let timed_out =

@@ -25,6 +25,7 @@ impl Default for Simulation {
             settle: Duration::from_secs(40),
             timeout: Duration::from_secs(120),
             peer_wait: None,
+            has_known_callers: false,
         };
         Self {
             config: LifecycleConfig {
@@ -115,7 +116,12 @@ const TERM: LifecycleEvent = LifecycleEvent::StopSignal("SIGTERM");
 
 fn drain(timeout_millis: u64) -> LifecycleAction {
     let timeout = Duration::from_millis(timeout_millis);
-    LifecycleAction::Drain(DrainConfig { settle: Duration::from_secs(40), timeout, peer_wait: None })
+    LifecycleAction::Drain(DrainConfig {
+        settle: Duration::from_secs(40),
+        timeout,
+        peer_wait: None,
+        has_known_callers: false,
+    })
 }
 
 fn passed_if(passes: bool) -> CheckOutcome {
@@ -145,13 +151,19 @@ fn registers_when_healthy_and_drains_before_stopping() {
 
 #[test]
 fn drain_waits_for_eureka_peer_caches() {
-    const PENDING: DrainOutcome = DrainOutcome::PeersPending { worst_case: Duration::from_secs(60) };
+    const PENDING: DrainOutcome =
+        DrainOutcome::PeersPending { worst_case: Duration::from_secs(60), accepted_after: Duration::ZERO };
+    const ACCEPTED_LATE: DrainOutcome = DrainOutcome::PeersPending {
+        worst_case: Duration::from_secs(60),
+        accepted_after: Duration::from_secs(9),
+    };
     let stopped_at = |drain: fn(u64) -> (u64, DrainOutcome)| {
         let actions = Simulation { drain, script: vec![(5_000, TERM)], ..Simulation::default() }.run();
         actions.into_iter().find(|(_, action)| *action == LifecycleAction::Stop).map(|(at, _)| at)
     };
     assert_eq!(stopped_at(|_| (1_000, PENDING)), Some(5_000 + 60_000 + 40_000));
     assert_eq!(stopped_at(|_| (70_000, PENDING)), Some(5_000 + 70_000 + 40_000), "the waits overlap");
+    assert_eq!(stopped_at(|_| (9_000, ACCEPTED_LATE)), Some(5_000 + 9_000 + 60_000 + 40_000));
     let late = |now| {
         if now < 100_000 { (1_000, DrainOutcome::Failed("no quorum".to_owned())) } else { (1_000, PENDING) }
     };

@@ -191,6 +191,7 @@ impl RegistryModel {
             | Command::SetFailing { .. }
             | Command::SetMarks { .. }
             | Command::SetDirect { .. }
+            | Command::RequireMinimum { .. }
             | Command::RecordClusterEvent { .. }
             | Command::AdvanceInitialImport { .. }
             | Command::ImportInstance { .. }
