@@ -253,7 +253,14 @@ fn api_severity(severity: Severity) -> api::Severity {
 fn api_silence(silence: &AlertSilence) -> api::Silence {
     let AlertSilence { who, reason, since_ms, until_ms, .. } = silence.clone();
     let reason = redact_text(&reason).into_owned();
-    api::Silence { who, reason, since_ms, until_ms, max_severity: silence.max_severity.map(api_severity) }
+    api::Silence {
+        id: since_ms,
+        who,
+        reason,
+        since_ms,
+        until_ms,
+        max_severity: silence.max_severity.map(api_severity),
+    }
 }
 
 /// A point-in-time evaluation of instance and cluster health.
@@ -357,11 +364,10 @@ impl Evaluation {
         };
         let records =
             self.state.alerts.iter().filter(|(_, record)| is_selected(record.application.as_deref()));
-        let silences = records.filter_map(|(key, record)| {
-            Some(KeyedSilence {
-                key: key.to_string(),
-                silence: api_silence(record.active_silence(self.now_ms)?),
-            })
+        let silences = records.flat_map(|(key, record)| {
+            record
+                .active_silences(self.now_ms)
+                .map(|silence| KeyedSilence { key: key.to_string(), silence: api_silence(silence) })
         });
         AlertList {
             now_ms: self.now_ms,
@@ -442,7 +448,7 @@ impl Evaluation {
     }
 }
 
-/// The silence that covers an alert of this severity: its own, or else its application's.
+/// The silence that covers an alert of this severity: its own longest, or else its application's.
 fn silence<'s>(
     state: &'s HealthState,
     key: &str,
@@ -451,7 +457,9 @@ fn silence<'s>(
     now_ms: i64,
 ) -> Option<&'s AlertSilence> {
     let covers = |it: &&AlertSilence| it.max_severity.is_none_or(|max| severity <= max);
-    let covering = |key: &str| state.alerts.get(key)?.active_silence(now_ms).filter(covers);
+    let covering = |key: &str| {
+        state.alerts.get(key)?.active_silences(now_ms).filter(covers).max_by_key(|silence| silence.until_ms)
+    };
     covering(key).or_else(|| covering(&application_silence_key(app?)))
 }
 

@@ -32,4 +32,3 @@ pub(crate) use evaluation::Evaluation;
 pub(crate) use monitor::HealthMonitor;
 pub(crate) use quorum::{QuorumNotifier, QuorumState};
 pub(crate) use recovery::QUORUM_RESTORED;
-pub(crate) use steady::DigestCache;

@@ -57,7 +57,7 @@ pub struct HealthMonitor {
     cluster_watch: Mutex<ClusterHealthTracker>,
     /// Locked during a scan, so that concurrent callers share one.
     cached: Mutex<Option<CachedReport>>,
-    pub(crate) digests: DigestCache,
+    digests: DigestCache,
     /// Whether this node serves clients only on loopback.
     pub(crate) is_registry_local: bool,
 }

@@ -140,7 +140,7 @@ impl Notifier {
         self.min_healthy.extend(previous);
         // Process ended alerts first, to free capacity if the store is full.
         let endings = evaluation.records().flat_map(|(key, record)| {
-            let is_expired = record.silence.is_some() && record.active_silence(evaluation.now_ms).is_none();
+            let is_expired = record.has_expired_silence(evaluation.now_ms);
             let ending = self.ending(key, record, firing.contains(key), evaluation);
             is_expired
                 .then_some(AlertUpdate::ExpireSilence)

@@ -92,7 +92,7 @@ impl<'c> AuditedWrite<'c> {
                     max_severity: *max_severity,
                     ..on_alert("silence", key)
                 },
-                AlertUpdate::Unsilence => on_alert("unsilence", key),
+                AlertUpdate::Unsilence { .. } => on_alert("unsilence", key),
                 _ => return None,
             },
             Command::AcknowledgeLegacyAlert { key, user } => acknowledgment(key, user.as_deref()),

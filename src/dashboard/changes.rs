@@ -14,7 +14,7 @@ use rs_registry_core::view::View;
 use rs_registry_support::input::PointInTime;
 
 use super::deployments::deployments;
-use super::instance_list::QueryError;
+use super::instance_list::{QueryError, yes_or_no};
 use crate::history::message::{Event, EventKind, Gap, InstanceDiff};
 use crate::history::{EventRange, HistoryReader};
 
@@ -24,7 +24,8 @@ pub(super) const MAX_LIMIT: usize = 200;
 const GROUPING_WINDOW_MS: i64 = 60_000;
 /// Maximum number of instance IDs or application names listed in a row.
 const MAX_LISTED_NAMES: usize = 20;
-const PARAMETERS: &str = "app, id, zone, who, kind, since, until, ids, causes, deployments, before or limit";
+const PARAMETERS: &str =
+    "app, id, zone, who, kind, since, until, partial, ids, causes, deployments, before or limit";
 
 static KIND_NAMES: LazyLock<String> =
     LazyLock::new(|| format!("{}, gone or alert_ended", EventKind::names().collect::<Vec<_>>().join(", ")));
@@ -45,6 +46,8 @@ pub(crate) struct ChangesQuery {
     by_cause: bool,
     with_deployments: bool,
     with_all_ids: bool,
+    /// Whether the names may be parts of names, in any letter case.
+    is_partial: bool,
     before: Option<u64>,
     limit: Option<usize>,
 }
@@ -75,12 +78,10 @@ impl ChangesQuery {
                 "kind" => query.add_kind(&value)?,
                 "since" => query.since_ms = Some(parse_time("since", &value, now_ms)?),
                 "until" => query.until_ms = Some(parse_time("until", &value, now_ms)?),
-                "ids" if value == "yes" || value == "no" => query.with_all_ids = value == "yes",
-                "ids" => return Err(invalid("ids", "yes or no")),
-                "causes" if value == "yes" || value == "no" => query.by_cause = value == "yes",
-                "causes" => return Err(invalid("causes", "yes or no")),
-                "deployments" if value == "yes" || value == "no" => query.with_deployments = value == "yes",
-                "deployments" => return Err(invalid("deployments", "yes or no")),
+                "partial" => query.is_partial = yes_or_no("partial", &value)?,
+                "ids" => query.with_all_ids = yes_or_no("ids", &value)?,
+                "causes" => query.by_cause = yes_or_no("causes", &value)?,
+                "deployments" => query.with_deployments = yes_or_no("deployments", &value)?,
                 "before" => query.before = Some(value.parse().map_err(|_| invalid("before", "a number"))?),
                 "limit" => {
                     let limit = value.parse().ok().filter(|limit| (1..=MAX_LIMIT).contains(limit));
@@ -118,7 +119,9 @@ impl ChangesQuery {
 
     fn matches(&self, event: &Event) -> bool {
         let kind = event.kind().api_kind();
-        let is_ending = kind == ChangeKind::Alert && matches!(event.action.as_str(), "resolved" | "dropped");
+        // The log cannot record an alert for a quorum loss, only its end.
+        let is_ending = kind == ChangeKind::QuorumRestored
+            || (kind == ChangeKind::Alert && matches!(event.action.as_str(), "resolved" | "dropped"));
         let has_kind = match (&self.kinds[..], self.has_ended_alerts) {
             ([], false) => kind != ChangeKind::RegisteredAgain,
             (kinds, has_ended_alerts) => kinds.contains(&kind) || (has_ended_alerts && is_ending),
@@ -129,9 +132,21 @@ impl ChangesQuery {
             _ => event.may_concern(id),
         };
         has_kind
-            && self.id.as_ref().is_none_or(has_id)
-            && self.zone.as_ref().is_none_or(|zone| event.zone == *zone)
-            && self.who.as_ref().is_none_or(|who| event.who.to_lowercase() == *who)
+            && self.id.as_ref().is_none_or(|id| has_id(id) || self.is_part(id, &event.id))
+            && self.zone.as_ref().is_none_or(|zone| event.zone == *zone || self.is_part(zone, &event.zone))
+            && self
+                .who
+                .as_ref()
+                .is_none_or(|who| event.who.to_lowercase() == *who || self.is_part(who, &event.who))
+            && self.selects_application(&event.app)
+    }
+
+    fn selects_application(&self, name: &str) -> bool {
+        self.app.as_ref().is_none_or(|app| name == app || self.is_part(app, name))
+    }
+
+    fn is_part(&self, part: &str, name: &str) -> bool {
+        self.is_partial && name.to_lowercase().contains(&part.to_lowercase())
     }
 }
 
@@ -146,7 +161,8 @@ pub(crate) fn changes(
         return ChangeList { now_ms, since_ms: now_ms, is_disabled: true, ..ChangeList::default() };
     };
     let range = EventRange {
-        app: query.app.as_deref(),
+        // The name of a registered application selects only that one.
+        app: query.app.as_deref().filter(|app| !query.is_partial || view.application(app).is_some()),
         since_ms: query.since_ms.unwrap_or(0),
         until_ms: query.until_ms.unwrap_or(i64::MAX),
         before_seq: query.before.unwrap_or(u64::MAX),
@@ -154,8 +170,12 @@ pub(crate) fn changes(
     let mut page = Page::read(&mut history, query, range, &[]);
     let newest_ms = query.before.and(page.rows.first()).map_or(range.until_ms, |row| row.at_ms);
     let period = EventRange { since_ms: page.oldest_ms, until_ms: newest_ms, ..range };
-    let deployments =
-        if query.with_deployments { deployments(&mut history, period, view, now_ms) } else { Vec::new() };
+    let mut deployments = if query.with_deployments {
+        deployments(&mut history, period, view, now_ms, range.until_ms)
+    } else {
+        Vec::new()
+    };
+    deployments.retain(|deployment| query.selects_application(&deployment.app));
     // A row that spans applications belongs to no single deployment. The deployments are known only now, because
     // they depend on the page's period.
     if page.rows.iter().any(|row| may_mix_deployments(row, &deployments)) {

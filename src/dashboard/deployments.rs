@@ -2,7 +2,7 @@
 //!
 //! A deployment starts when an instance brings a new `version` to an application that runs another one. A version that
 //! already runs must also displace an instance, which tells a rollback or a resumed deployment from a restart beside a
-//! canary. It ends once the new version has replaced all others, or after [`PROGRESS_TIMEOUT_MS`] without progress.
+//! canary. It ends once the new version has replaced all others or they are out of service, or after [`PROGRESS_TIMEOUT_MS`] without progress.
 //!
 //! A replay never crosses missing or collapsed events, because instances that left there would seem to stay forever.
 
@@ -30,12 +30,13 @@ const MAX_REPLAYED_EVENTS: usize = 50_000;
 /// With more concurrent versions, they identify instances rather than releases.
 const MAX_VERSIONS: usize = 20;
 
-/// Returns the deployments that overlap `range`, newest first.
+/// Returns the deployments that overlap `range`, newest first, in the state that they had at `as_of_ms`.
 pub(super) fn deployments(
     history: &mut HistoryReader,
     range: EventRange<'_>,
     view: &View,
     now_ms: i64,
+    as_of_ms: i64,
 ) -> Vec<Deployment> {
     let replayed = EventRange {
         since_ms: range.since_ms.saturating_sub(MARGIN_MS),
@@ -51,8 +52,10 @@ pub(super) fn deployments(
             }
             let is_current = index == 0 && replayed.until_ms >= now_ms;
             let mut replay = Replay::new(&app, transitions, view, is_current);
-            transitions.iter().rev().for_each(|transition| replay.apply(transition));
-            found.extend(replay.finish(if is_current { now_ms } else { i64::MAX }));
+            let past = transitions.iter().rev().take_while(|transition| transition.at_ms <= as_of_ms);
+            past.for_each(|transition| replay.apply(transition));
+            let has_later = index == 0 || transitions[0].at_ms > as_of_ms;
+            found.extend(replay.finish(if has_later { now_ms.min(as_of_ms) } else { i64::MAX }));
         }
     }
     found.retain(|deployment| {
@@ -95,12 +98,16 @@ fn read_periods(
 struct InstanceState {
     version: String,
     is_up: bool,
+    is_out: bool,
 }
 
 impl InstanceState {
     fn new(version: &str, status: &str) -> Option<Self> {
-        (!version.is_empty())
-            .then(|| Self { version: version.to_owned(), is_up: status == Status::Up.as_str() })
+        (!version.is_empty()).then(|| Self {
+            version: version.to_owned(),
+            is_up: status == Status::Up.as_str(),
+            is_out: status == Status::OutOfService.as_str(),
+        })
     }
 }
 
@@ -173,6 +180,10 @@ struct Replay<'t> {
     instances: HashMap<&'t str, (Option<&'t InstanceState>, i64)>,
     versions: BTreeMap<String, VersionCounts>,
     registered: usize,
+    /// The registered instances that are out of service.
+    out: usize,
+    /// Whether the active deployment starts new instances before it stops old ones.
+    has_surged: bool,
     /// The instances that have left since the last arrival, and had no replacement yet.
     departures: Vec<Departure>,
     candidate: Option<Candidate>,
@@ -211,6 +222,7 @@ impl<'t> Replay<'t> {
         counts.registered += 1;
         counts.up += usize::from(state.is_up);
         self.registered += 1;
+        self.out += usize::from(state.is_out);
     }
 
     fn remove(&mut self, state: &InstanceState) {
@@ -218,6 +230,7 @@ impl<'t> Replay<'t> {
         counts.registered -= 1;
         counts.up -= usize::from(state.is_up);
         self.registered -= 1;
+        self.out -= usize::from(state.is_out);
         if counts.registered == 0 {
             self.versions.remove(&state.version);
         }
@@ -296,36 +309,66 @@ impl<'t> Replay<'t> {
             && self.registered - new_instances < candidate.old_instances;
         if candidate.new_instances == 0 || has_displaced {
             self.end(DeploymentState::Incomplete);
+            self.has_surged = false;
             self.active = self.candidate.take().map(|candidate| candidate.deployment);
         }
     }
 
+    /// Whether this many instances of the version are `UP`, and all others are out of service.
+    fn is_switched(&self, deployment: &Deployment) -> bool {
+        let up = self.counts(&deployment.to_version).up;
+        up >= deployment.total && up + self.out == self.registered
+    }
+
     fn update_progress(&mut self, transition: &Transition) {
-        let Some(active) = &mut self.active else { return };
-        let counts = self.versions.get(&active.to_version).copied().unwrap_or_default();
+        let Some(mut active) = self.active.take() else { return self.update_last(transition) };
+        let is_switched = self.is_switched(&active);
         // An old instance that restarts or fails is no progress.
-        if transition.after.as_ref().is_none_or(|after| after.version == active.to_version) {
+        if is_switched || transition.after.as_ref().is_none_or(|after| after.version == active.to_version) {
             active.updated_ms = transition.at_ms;
         }
-        active.ready = counts.up;
-        active.total = active.total.max(counts.up);
-        if counts.registered == self.registered && counts.up == active.total {
+        active.ready = self.counts(&active.to_version).up;
+        self.has_surged |= self.registered > active.total;
+        active.total = active.total.max(active.ready);
+        self.active = Some(active);
+        if is_switched {
             self.end(DeploymentState::Complete);
         }
+    }
+
+    /// A blue-green switch can follow long after the new version has started, and a drained instance stops a little later.
+    fn update_last(&mut self, transition: &Transition) {
+        let Some(mut last) = self.ended.pop() else { return };
+        let is_old = transition.before.as_ref().is_some_and(|before| before.version != last.to_version);
+        let is_continued =
+            last.state == DeploymentState::Incomplete || transition.at_ms - last.updated_ms <= MAX_RESTART_MS;
+        if is_old && is_continued && self.is_switched(&last) {
+            last = Deployment {
+                state: DeploymentState::Complete,
+                ready: last.total,
+                updated_ms: transition.at_ms,
+                ..last
+            };
+        }
+        self.ended.push(last);
     }
 
     fn end_if_stalled(&mut self, now_ms: i64) {
         let deadline_ms = now_ms - PROGRESS_TIMEOUT_MS;
         self.candidate.take_if(|candidate| candidate.deployment.updated_ms < deadline_ms);
-        let Some(active) = self.active.as_mut().filter(|active| active.updated_ms < deadline_ms) else {
-            return;
-        };
-        if active.ready > 0 && active.ready == self.registered {
+        if self.active.as_ref().is_some_and(|active| active.updated_ms < deadline_ms) {
+            self.end_early();
+        }
+    }
+
+    fn end_early(&mut self) {
+        match &mut self.active {
             // The application was also scaled in.
-            active.total = active.ready;
-            self.end(DeploymentState::Complete);
-        } else {
-            self.end(DeploymentState::Incomplete);
+            Some(active) if active.ready > 0 && active.ready + self.out == self.registered => {
+                active.total = active.ready;
+                self.end(DeploymentState::Complete);
+            }
+            _ => self.end(DeploymentState::Incomplete),
         }
     }
 
@@ -335,6 +378,14 @@ impl<'t> Replay<'t> {
 
     fn finish(mut self, now_ms: i64) -> Vec<Deployment> {
         self.end_if_stalled(now_ms);
+        // Another instance may yet resume it, so only the end of a replay draws these conclusions.
+        if let Some(active) = &self.active {
+            let is_withdrawn = self.counts(&active.to_version).registered == 0;
+            let has_restarts_ahead = !self.has_surged && now_ms - active.updated_ms <= MAX_RESTART_MS;
+            if is_withdrawn || (active.ready + self.out == self.registered && !has_restarts_ahead) {
+                self.end_early();
+            }
+        }
         self.ended.extend(self.active);
         self.ended
     }

@@ -7,7 +7,9 @@ use std::ops::ControlFlow;
 use rs_registry_api::changes::{InstanceEvent, InstanceHistory};
 use rs_registry_api::instances::{InstanceDetail, LeaseDetail};
 use rs_registry_core::eureka::{WireFormat, instance_document};
-use rs_registry_core::registry::{Instance, InstanceKey, InstanceSummary, LeaseOwner, Port, Registration};
+use rs_registry_core::registry::{
+    Instance, InstanceKey, InstanceSummary, LeaseOwner, OverrideLifetime, Port, Registration,
+};
 use rs_registry_core::view::{AppView, View};
 
 use super::changes::{api_diff, api_gaps, author_and_reason, non_empty};
@@ -37,6 +39,11 @@ pub(crate) fn detail(
         now_ms: Some(clock.now_ms),
         health: Some(clock.health(instance_view)),
         override_expires_ms: registration.override_origin.as_ref().and_then(|origin| origin.expires_ms),
+        override_ends_with: registration.override_origin.as_ref().map(|origin| match origin.lifetime {
+            OverrideLifetime::UntilRemoved => "removal".into(),
+            OverrideLifetime::UntilProcessExit if !instance_view.is_drained() => "exit".into(),
+            _ => "registration".into(),
+        }),
         usual: usual(app, &registration.instance.decode()),
         history: Some(history),
         ..detail
@@ -75,6 +82,7 @@ fn base_detail(
         overridden_by,
         override_reason,
         override_expires_ms: None,
+        override_ends_with: None,
         lease: lease(registration, owner, lifetime_ms),
         probe: None,
         health_check: None,
@@ -197,6 +205,8 @@ fn instance_event(event: &Event) -> Option<InstanceEvent> {
     let diff = event.diff.as_ref().filter(|diff| !diff.new_status.is_empty());
     let what = match event.kind() {
         EventKind::Registered => "registered",
+        EventKind::Drained => "drained",
+        EventKind::TakenOut if event.diff.is_none() => "drain_failed",
         EventKind::Expired => "expired",
         EventKind::Cancelled => "cancelled",
         _ if diff?.is_reregistration => "registered_again",

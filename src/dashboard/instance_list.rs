@@ -1,5 +1,5 @@
 //! Instance search, filtering, sorting and pagination. A request decodes only the fields that it needs, and
-//! skips the steady applications that it excludes.
+//! skips the applications that it excludes.
 //! Matches are held by reference; their decoded fields are not retained.
 
 mod natural;
@@ -10,6 +10,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+pub(super) use query::yes_or_no;
 pub(crate) use query::{InstanceQuery, QueryError};
 use rs_registry_api::instances::{ApplicationCounts, InstanceHealth, InstancePage, InstanceRow};
 use rs_registry_core::registry::{InstanceId, Status};
@@ -17,7 +18,6 @@ use rs_registry_core::view::{AppView, View};
 
 use self::natural::NaturalKey;
 use super::changes::author_and_reason;
-use crate::alerting::DigestCache;
 use crate::alerting::scan::ScannedInstance;
 use crate::leases::timeline::HealthClock;
 
@@ -95,24 +95,22 @@ enum SortKey {
 pub(crate) fn list_instances<'v>(
     view: &'v View,
     query: &InstanceQuery,
-    digests: &DigestCache,
     clock: HealthClock,
 ) -> InstancePage<'v> {
     let mut zones: BTreeMap<String, usize> = BTreeMap::new();
     let mut statuses = BTreeMap::from(InstanceHealth::ALL.map(|health| (health, 0)));
     let mut matches = Vec::new();
     let mut hidden_in_lanes = 0;
+    let mut in_other_applications = 0;
     let mut to_decode = Vec::new();
-    for app in view.shared_applications() {
-        let is_excluded = query.app.as_deref().is_some_and(|name| name != app.name().as_str());
-        let Some(digest) = is_excluded.then(|| digests.get(app, clock)).flatten() else {
+    for app in view.applications() {
+        if query.app.as_deref().is_none_or(|name| name == app.name().as_str()) {
             to_decode.push(app);
-            continue;
-        };
-        *statuses.entry(InstanceHealth::Up).or_default() += digest.row.counts.up;
-        digest.row.zones.iter().for_each(|(zone, (_, total))| count_zone(&mut zones, zone, *total));
+        } else if app.lane().is_none() || !query.hides_lane(app.name()) {
+            in_other_applications += app.instance_count();
+        }
     }
-    for named in to_decode.into_iter().flat_map(|app| app.named_instances()) {
+    for named in to_decode.into_iter().flat_map(AppView::named_instances) {
         let scanned = ScannedInstance::new(named, clock);
         if query.hides_lane(scanned.app)
             && view.application(scanned.app.as_str()).is_some_and(|app| app.lane().is_some())
@@ -121,7 +119,7 @@ pub(crate) fn list_instances<'v>(
             continue;
         }
         if let Some(zone) = &scanned.summary.zone {
-            count_zone(&mut zones, zone, 1);
+            *zones.entry(zone.clone()).or_default() += 1;
         }
         *statuses.entry(scanned.health).or_default() += 1;
         if query.matches(&scanned) {
@@ -163,7 +161,7 @@ pub(crate) fn list_instances<'v>(
     InstancePage {
         view_index: view.index(),
         now_ms: clock.now_ms,
-        total: statuses.values().sum(),
+        total: in_other_applications + statuses.values().sum::<usize>(),
         matched,
         hidden_in_lanes,
         offset: query.offset,
@@ -173,15 +171,6 @@ pub(crate) fn list_instances<'v>(
         applications,
         instances,
         ids,
-    }
-}
-
-/// Allocates only for a new zone.
-fn count_zone(zones: &mut BTreeMap<String, usize>, zone: &str, instances: usize) {
-    if let Some(number) = zones.get_mut(zone) {
-        *number += instances;
-    } else {
-        zones.insert(zone.to_owned(), instances);
     }
 }
 

@@ -49,7 +49,7 @@ impl Capture {
                 update:
                     update @ (AlertUpdate::Acknowledge { .. }
                     | AlertUpdate::Silence { .. }
-                    | AlertUpdate::Unsilence
+                    | AlertUpdate::Unsilence { .. }
                     | AlertUpdate::ExpireSilence),
             } => {
                 let record = registry.stored_health().alerts.get(&**key).cloned();

@@ -134,9 +134,10 @@ fn change_event(change: &Change, at_ms: i64) -> Option<Event> {
             last_heartbeat_ms: Some(registration.lease.heartbeat_ms().max(registration.lease.service_up_ms)),
             ..instance_event(EventKind::Overdue, key, Some(registration))
         },
-        Change::Liveness { key, registration, .. } => {
-            instance_event(EventKind::HeartbeatsResumed, key, Some(registration))
-        }
+        Change::Liveness { key, registration, previous } => Event {
+            action: resumption(previous),
+            ..instance_event(EventKind::HeartbeatsResumed, key, Some(registration))
+        },
         Change::Renewed { key, .. } => instance_event(EventKind::Drained, key, None),
         Change::OperatorOverrideChanged { key, record } => {
             let status = record.as_ref().map(|it| it.status);
@@ -159,6 +160,11 @@ fn change_event(change: &Change, at_ms: i64) -> Option<Event> {
         },
         _ => return None,
     })
+}
+
+/// While an application is failing, a new process counts as overdue until its first heartbeat.
+fn resumption(previous: &Registration) -> String {
+    if previous.lease.has_timed_out() { String::new() } else { "first".to_owned() }
 }
 
 fn name(status: Status) -> String {
@@ -234,6 +240,7 @@ fn update_event(
     let has_crashed = new_mark.is_some_and(ProbeMark::is_crash);
     let last_heartbeat_ms = has_crashed.then(|| new.lease.heartbeat_ms().max(new.lease.service_up_ms));
     Some(Event {
+        action: if kind == EventKind::HeartbeatsResumed { resumption(old) } else { String::new() },
         diff: Some(diff),
         until_ms,
         reason,
@@ -262,7 +269,6 @@ fn alert_event(kind: EventKind, key: &str, notification: Option<&Notification>) 
 /// `None` if the action changed nothing.
 fn alert_action(AlertAction { key, update, record }: &AlertAction, at_ms: i64) -> Option<Event> {
     let record = record.as_deref();
-    let silence = record.and_then(|it| it.silence.as_ref());
     let mut event = alert_event(EventKind::AlertAction, key, record.and_then(|it| it.notification.as_ref()));
     let mut app = record.and_then(|it| it.application.clone());
     let action = match update {
@@ -276,8 +282,12 @@ fn alert_action(AlertAction { key, update, record }: &AlertAction, at_ms: i64) -
             app.clone_from(application);
             "silenced"
         }
-        AlertUpdate::Unsilence if silence.is_some() => "unsilenced",
-        AlertUpdate::ExpireSilence if silence?.until_ms <= at_ms => "silence_expired",
+        AlertUpdate::Unsilence { id }
+            if record?.silences.iter().any(|silence| id.is_none_or(|id| id == silence.since_ms)) =>
+        {
+            "unsilenced"
+        }
+        AlertUpdate::ExpireSilence if record?.has_expired_silence(at_ms) => "silence_expired",
         _ => return None,
     };
     Some(Event { action: action.to_owned(), app: app.unwrap_or(event.app), ..event })

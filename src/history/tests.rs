@@ -150,7 +150,7 @@ fn every_change_but_a_renewal_is_an_event() {
     node.apply(3, "ann", [take_out("A", "2", false), Command::FinishDrain { key: key_of("A", "2") }]);
     node.apply(4, "bob: leak", [take_out("A", "2", true), cancel("A", "2"), put_back("A", "2")]);
     node.apply(5, "ann", [Command::PutMetadata { key, pairs: Metadata::from_pairs([("a", "b")]) }]);
-    node.apply(6, "", [renew, cancel("A", "unknown"), alert(AlertUpdate::Unsilence)]);
+    node.apply(6, "", [renew, cancel("A", "unknown"), alert(AlertUpdate::Unsilence { id: None })]);
     node.expire(7, "A", "1");
     node.apply(8, "ann: upgrade", [alert(silence), alert(AlertUpdate::ExpireSilence)]);
     node.apply(13, "", [alert(AlertUpdate::ExpireSilence), cluster(ClusterEvent::Elected { node_id: 2 })]);

@@ -366,6 +366,33 @@ fn a_silence_in_advance_covers_an_outage_and_is_listed() {
 }
 
 #[test]
+fn silences_end_independently_and_an_info_key_covers_no_outage() {
+    let cluster = Cluster::start(1);
+    let addr = cluster.addrs()[0];
+    let urls = format!("--urls=http://{addr}");
+    register(addr, "ORDERS", 1, "UP");
+    run_ok(&["put-status", "ORDERS", "i-1", "OUT_OF_SERVICE", &urls]);
+    until_alert(addr, "application ORDERS", |alert| alert["severity"] == "info");
+    let silence = |key, duration, reason| {
+        run_ok(&["alert", "silence", key, "--for", duration, "--reason", reason, &urls])
+    };
+    assert!(silence("application ORDERS", "1h", "card").contains("covers info and below"));
+    for (duration, reason) in [("1d", "window"), ("15m", "colleague"), ("7d", "window")] {
+        silence("all ORDERS", duration, reason);
+    }
+    let listed = |field: &str| -> Vec<Value> {
+        let list = Request::get("/api/alerts").expect(addr).value();
+        list["silences"].as_array().unwrap().iter().map(|silence| silence[field].clone()).collect()
+    };
+    assert_eq!(listed("reason"), ["colleague", "window", "card"]);
+    let id = listed("id")[0].to_string();
+    let unsilence = ["alert", "unsilence", "all ORDERS", "--id", &id, &urls];
+    run_ok(&unsilence);
+    assert!(run_err(&unsilence).contains("has ended"));
+    assert_eq!(listed("reason"), ["window", "card"]);
+}
+
+#[test]
 fn a_silence_after_taking_an_application_out_of_service_covers_its_outage() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];

@@ -99,6 +99,8 @@ pub struct Acknowledgment {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Silence {
+    /// Distinguishes the silences of one key.
+    pub id: i64,
     /// Empty without authentication.
     pub who: String,
     pub reason: String,
@@ -135,6 +137,12 @@ pub struct AlertRequest {
     /// Required to silence: up to 300 bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
+    /// To silence only the alert with this key, up to this severity, whatever is firing by then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_severity: Option<Severity>,
+    /// To end only this silence of the key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub silence_id: Option<i64>,
 }
 
 impl Severity {

@@ -181,7 +181,8 @@ pub struct ChangeDetails {
     pub initial_status: Option<String>,
     /// For `alert`: `started`, `escalated`, `downgraded`, `resolved` or `dropped`. For `alert_action`: `acknowledged`,
     /// `unacknowledged`, `silenced`, `unsilenced`, `silence_expired` or `cleared`. For an operator's `membership`
-    /// change: `add_learner`, `promote`, `remove`, `set_address` or `transfer_leader`. Omitted otherwise.
+    /// change: `add_learner`, `promote`, `remove`, `set_address` or `transfer_leader`. For `heartbeats_resumed`:
+    /// `first` if a new process has proved itself after a failure. Omitted otherwise.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub action: Option<String>,
     /// Omitted except for `alert`, `node`, and an `alert_action` other than `cleared`.
@@ -299,7 +300,7 @@ pub struct InstanceHistory {
 #[serde(default)]
 pub struct InstanceEvent {
     pub at_ms: i64,
-    /// `changed`, `registered` (after a removal), `registered_again`, `cancelled` or `expired`.
+    /// `changed`, `registered` (after a removal), `registered_again`, `drained`, `drain_failed`, `cancelled` or `expired`.
     pub what: String,
     pub who: Option<String>,
     pub reason: Option<String>,

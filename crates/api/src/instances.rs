@@ -151,6 +151,10 @@ pub struct InstanceDetail {
     /// Omitted unless the override is timed, and in watches and webhooks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub override_expires_ms: Option<i64>,
+    /// What ends the override: `removal` by an operator, `exit` of the process, or the next `registration`. Omitted
+    /// without an override, and in watches and webhooks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub override_ends_with: Option<Cow<'static, str>>,
     pub lease: LeaseDetail,
     /// Omitted unless the responding node may probe the instance, and in watches and webhooks.
     #[serde(skip_serializing_if = "Option::is_none")]

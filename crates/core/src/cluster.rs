@@ -159,6 +159,8 @@ impl StorageFormat {
     pub const STRETCHED_LEASES: Self = Self(10);
     /// The log decides whether an application can spare the instances that an operator takes out.
     pub const MINIMUM_GUARD: Self = Self(10);
+    /// An alert can have several silences, which end independently.
+    pub const MULTIPLE_SILENCES: Self = Self(10);
 
     /// Older formats are only replayed. A leader raises them to this one before it commits any other command.
     pub const OLDEST_WRITTEN: Self = Self::HEARTBEATS;

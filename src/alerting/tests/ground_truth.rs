@@ -19,9 +19,9 @@ use rs_registry_testkit::arbitrary::{key_of, plain_instance};
 use rs_registry_testkit::{env_value, search_size};
 
 use super::probes::Probes;
-use crate::alerting::DigestCache;
 use crate::alerting::evaluation::{Evaluation, InstanceReport, RegistryFacts};
 use crate::alerting::notifier::Notifier;
+use crate::alerting::steady::DigestCache;
 use crate::dashboard::{CurrentInstances, timeline};
 use crate::history::tests::{EPOCH_MS, TestNode};
 use crate::leases::FailureMarker;

@@ -441,8 +441,7 @@ impl Model {
             let row = evaluation.instances.overview.applications.iter().find(|row| row.name == app);
             ensure(row.is_some_and(|row| row.counts.up == 0), || violation("the overview"))?;
             let view = View::from_registry(&self.world.registry, 1);
-            let listed =
-                list_instances(&view, &InstanceQuery::default(), &Default::default(), self.world.clock);
+            let listed = list_instances(&view, &InstanceQuery::default(), self.world.clock);
             let mut rows = listed.instances.iter().filter(|row| row.app == app);
             ensure(rows.all(|row| row.health != InstanceHealth::Up), || violation("the instance list"))?;
             if alert.silence.is_none() {

@@ -709,7 +709,7 @@ fn a_silence_defers_the_notification_until_it_expires() {
     assert_eq!(world.headline(), "0 of 1 instance healthy");
     world.wait(2 * MINUTE);
     assert_eq!(world.notifications, ["Started critical: A has no healthy instances"]);
-    assert!(world.evaluate().record("application A").unwrap().silence.is_none());
+    assert!(world.evaluate().record("application A").unwrap().silences.is_empty());
 }
 
 #[test]

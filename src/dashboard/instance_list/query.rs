@@ -51,6 +51,14 @@ pub(crate) enum QueryError {
     InvalidValue { name: &'static str, wanted: &'static str },
 }
 
+pub(in crate::dashboard) fn yes_or_no(name: &'static str, value: &str) -> Result<bool, QueryError> {
+    match value {
+        "yes" => Ok(true),
+        "no" => Ok(false),
+        _ => Err(QueryError::InvalidValue { name, wanted: "yes or no" }),
+    }
+}
+
 impl Default for InstanceQuery {
     fn default() -> Self {
         Self {
@@ -96,27 +104,9 @@ impl InstanceQuery {
             "zone" => self.zone = Some(value),
             "host" => self.host = Some(value.to_lowercase()),
             "version" => self.metadata.push(("version".to_owned(), value)),
-            "overridden" => {
-                self.overridden = match value.as_str() {
-                    "yes" => Some(true),
-                    "no" => Some(false),
-                    _ => return Err(invalid("overridden", "yes or no")),
-                }
-            }
-            "lanes" => {
-                self.includes_lanes = match value.as_str() {
-                    "yes" => true,
-                    "no" => false,
-                    _ => return Err(invalid("lanes", "yes or no")),
-                }
-            }
-            "ids" => {
-                self.lists_ids = match value.as_str() {
-                    "yes" => true,
-                    "no" => false,
-                    _ => return Err(invalid("ids", "yes or no")),
-                }
-            }
+            "overridden" => self.overridden = Some(yes_or_no("overridden", &value)?),
+            "lanes" => self.includes_lanes = yes_or_no("lanes", &value)?,
+            "ids" => self.lists_ids = yes_or_no("ids", &value)?,
             "sort" => {
                 self.sort =
                     SortColumn::parse(&value).ok_or_else(|| invalid("sort", SortColumn::VALID_VALUES))?
@@ -212,6 +202,7 @@ impl SearchTerm {
                 ];
                 let values = metadata().map(|(_, value)| value.as_str());
                 texts.into_iter().chain(values).any(|text| text.to_lowercase().contains(word))
+                    || word.rsplit_once(':').is_some_and(|(host, port)| has_address(scanned, host, port))
             }
             Self::Pair(name, value) => {
                 let has_prefix = |text: &str| text.to_lowercase().starts_with(value);
@@ -227,4 +218,12 @@ impl SearchTerm {
             }
         }
     }
+}
+
+/// Matches an address while it is typed, so the port may be incomplete.
+fn has_address(scanned: &ScannedInstance<'_>, host: &str, port: &str) -> bool {
+    let summary = &scanned.summary;
+    let host = host.trim_matches(['[', ']']);
+    [&summary.host_name, &summary.ip_addr].iter().any(|own| own.to_lowercase().ends_with(host))
+        && [summary.port, summary.secure_port].iter().flatten().any(|own| own.to_string().starts_with(port))
 }

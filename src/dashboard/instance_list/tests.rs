@@ -40,7 +40,7 @@ fn listed(query: &str) -> Value {
 fn listed_at(query: &str, clock: HealthClock) -> Value {
     let parameters = form_urlencoded::parse(query.as_bytes()).into_owned();
     let query = InstanceQuery::parse(parameters).unwrap();
-    serde_json::to_value(list_instances(&view(), &query, &DigestCache::default(), clock)).unwrap()
+    serde_json::to_value(list_instances(&view(), &query, clock)).unwrap()
 }
 
 fn ids(query: &str) -> Vec<String> {
@@ -124,8 +124,7 @@ fn completed_drains_are_flagged() {
     }
     registry.finish_drain(&keys[0], &mut Vec::new());
     let view = View::from_registry(&registry, 1);
-    let listed =
-        list_instances(&view, &InstanceQuery::default(), &DigestCache::default(), HealthClock::new(99, None));
+    let listed = list_instances(&view, &InstanceQuery::default(), HealthClock::new(99, None));
     assert_eq!(listed.instances.iter().map(|row| row.drained).collect::<Vec<_>>(), [true, false]);
 }
 
@@ -161,8 +160,7 @@ fn zones_beyond_the_limit_are_counted() {
         registry.register(key, instance.into(), None, Origin::Client, &mut Vec::new());
     }
     let view = View::from_registry(&registry, 1);
-    let listed =
-        list_instances(&view, &InstanceQuery::default(), &DigestCache::default(), HealthClock::new(99, None));
+    let listed = list_instances(&view, &InstanceQuery::default(), HealthClock::new(99, None));
     assert_eq!((listed.zones.len(), listed.more_zones), (MAX_ZONES, 3));
 }
 
@@ -198,7 +196,7 @@ fn text_columns_sort_naturally_and_addresses_numerically() {
         ("sort=address", ["i-10", "i-9", "i-2", "i-30", "i-1"]),
     ] {
         let parsed = InstanceQuery::parse(form_urlencoded::parse(query.as_bytes()).into_owned()).unwrap();
-        let page = list_instances(&view, &parsed, &DigestCache::default(), HealthClock::new(99, None));
+        let page = list_instances(&view, &parsed, HealthClock::new(99, None));
         assert_eq!(page.instances.iter().map(|row| &*row.id).collect::<Vec<_>>(), expected, "{query}");
     }
 }

@@ -30,7 +30,6 @@ import * as remaining from "./shared/remaining.js";
 import * as replacement from "./pages/replacement.js";
 import * as selection from "./shared/selection.js";
 import { Stream } from "./shared/stream.js";
-import { undo } from "./shared/writes.js";
 
 /** How often the page polls for alerts while it is hidden, for its title. */
 const HIDDEN_MS = 30_000;
@@ -71,6 +70,10 @@ function receive(name, event) {
   cluster.show(state);
   connection.live(state);
   permissions.setNodeState(state);
+  showState(state);
+}
+
+function showState(state) {
   actions.tick(state);
   selection.showPermissions();
   showTimeZone();
@@ -123,7 +126,7 @@ function greetViewer({ name, may_write: may, is_limited: isLimited, has_single_s
   const signOut = byId("sign-out");
   signOut.hidden = name === null;
   signOut.href = isAnonymous && canSignIn ? SIGN_IN_PATH : `api/dashboard/sign-out?${new URLSearchParams({ from: name ?? "" })}`;
-  signOut.onclick = isAnonymous && canSignIn ? () => { signOut.hash = location.hash; } : null;
+  signOut.onclick = isAnonymous && canSignIn ? () => { signOut.hash = location.hash; } : () => { signOut.search += `&nonce=${Date.now()}`; };
   setText(signOut, isAnonymous ? "Sign in" : "Sign out");
 }
 
@@ -239,7 +242,7 @@ function act(kind) {
   else if (focused) actions.ask(kind, [focused]);
 }
 
-const askAbout = (kind) => () => askOnceRead(kind, selection.present(), selection.retain);
+const askAbout = (kind) => () => askOnceRead(kind, selection.present(instances.apiFilters()), selection.retain);
 
 /** Asks about instances that are still read, unless somebody has gone on to something else by then. */
 async function askOnceRead(kind, reading, onDone) {
@@ -267,6 +270,7 @@ selection.begin([
   ["Take out of service", askAbout("out"), { isWrite: true }],
   ["Drain", askAbout("drain"), { isWrite: true }],
   ["Return to service", askAbout("back"), { isWrite: true }],
+  ["Deregister", askAbout("remove"), { isWrite: true }],
   ["Compare", compare],
   ["Copy as curl", (chosen) => copyText(actions.curlFor(chosen))],
 ], remaining.rest);
@@ -310,7 +314,6 @@ keys.begin({
   d: () => act("drain"),
   b: () => act("back"),
   c: () => copyText(location.href),
-  u: undo,
 });
 byId("time-zone").addEventListener("click", () => {
   switchTimeZone();
@@ -323,11 +326,21 @@ address.begin(describe, show);
 // Not only after the first event: the first screen waits for this answer.
 now.refresh();
 new Stream(receive, () => {
-  connection.lost(lastState);
+  if (connection.lost(lastState)) disableActions("No connection to this node.");
   now.connectionLost();
   instances.connectionLost();
   detail.connectionLost();
-}, () => {
+}, async () => {
   // An EventSource does not expose the status of its response.
-  if (hasSession !== false) fetch("api/whoami").then(renewExpiredSession, () => {});
+  const response = await fetch("api/whoami").catch(() => null);
+  if (response?.status !== 401) return false;
+  renewExpiredSession(response);
+  connection.rejected();
+  disableActions("Authentication failed. Reload the page.");
+  return true;
 });
+
+function disableActions(reason) {
+  permissions.block(reason);
+  if (lastState !== null) showState(lastState);
+}

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::StatusCode;
-use rs_registry_api::alerts::AlertRequest;
+use rs_registry_api::alerts::{self as api, AlertRequest};
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{
-    AlertUpdate, AppName, CommandOutcome, MAX_ALERT_RECORDS, MAX_REASON_BYTES, Registry,
+    AlertUpdate, AppName, CommandOutcome, MAX_ALERT_RECORDS, MAX_REASON_BYTES, MAX_SILENCES, Registry,
+    Severity,
 };
 use rs_registry_support::input::parse_duration;
 use rs_registry_support::runtime::millis;
@@ -33,7 +34,9 @@ const MAX_SILENCE: Duration = Duration::from_secs(30 * 24 * 3600);
 impl From<TargetError> for ApiError {
     fn from(error: TargetError) -> Self {
         let status = match error {
-            TargetError::UnknownKey(_) | TargetError::UnknownApplication(_) => StatusCode::NOT_FOUND,
+            TargetError::UnknownKey(_)
+            | TargetError::UnknownSilence(_)
+            | TargetError::UnknownApplication(_) => StatusCode::NOT_FOUND,
             TargetError::OtherAlertFiring { .. } => StatusCode::CONFLICT,
         };
         Self::Rejected(status, error.to_string())
@@ -95,7 +98,16 @@ pub(crate) async fn silence_alert(
     Json(body): Json<AlertRequest>,
 ) -> Result<StatusCode, ApiError> {
     let reason = body.reason.as_deref().map(str::trim).filter(|reason| !reason.is_empty());
-    let update = silence(body.duration.as_deref(), reason)?;
+    let max_severity = match body.max_severity {
+        None => None,
+        Some(api::Severity::Info) => Some(Severity::Info),
+        Some(api::Severity::Warning) => Some(Severity::Warning),
+        Some(api::Severity::Critical) => Some(Severity::Critical),
+        Some(api::Severity::Unrecognized) => {
+            return Err(ApiError::invalid("max_severity must be info, warning or critical"));
+        }
+    };
+    let update = silence(body.duration.as_deref(), reason, max_severity)?;
     apply(&state, &requester.with_reason(reason.map(Arc::from)), body.key, update).await
 }
 
@@ -104,7 +116,7 @@ pub(crate) async fn unsilence_alert(
     requester: Requester,
     Json(body): Json<AlertRequest>,
 ) -> Result<StatusCode, ApiError> {
-    apply(&state, &requester, body.key, AlertUpdate::Unsilence).await
+    apply(&state, &requester, body.key, AlertUpdate::Unsilence { id: body.silence_id }).await
 }
 
 fn acknowledgment(requester: &Requester, name: &str) -> Result<AlertUpdate, ApiError> {
@@ -116,7 +128,11 @@ fn acknowledgment(requester: &Requester, name: &str) -> Result<AlertUpdate, ApiE
     Ok(AlertUpdate::Acknowledge { who: Some(who.to_owned()) })
 }
 
-fn silence(duration: Option<&str>, reason: Option<&str>) -> Result<AlertUpdate, ApiError> {
+fn silence(
+    duration: Option<&str>,
+    reason: Option<&str>,
+    max_severity: Option<Severity>,
+) -> Result<AlertUpdate, ApiError> {
     if reason.is_none_or(|reason| reason.len() > MAX_REASON_BYTES) {
         return Err(ApiError::invalid(format!("a silence needs a reason of 1 to {MAX_REASON_BYTES} bytes")));
     }
@@ -125,7 +141,7 @@ fn silence(duration: Option<&str>, reason: Option<&str>) -> Result<AlertUpdate, 
     let duration = duration.ok_or_else(|| {
         ApiError::invalid(format!("invalid duration {text:?}: use a time of up to 30d, such as 45m or 2h"))
     })?;
-    Ok(AlertUpdate::Silence { duration_ms: millis(duration), application: None, max_severity: None })
+    Ok(AlertUpdate::Silence { duration_ms: millis(duration), application: None, max_severity })
 }
 
 async fn apply(
@@ -154,8 +170,8 @@ async fn apply(
     for Target { key, application, max_severity } in found.await?? {
         state.check_alert(requester, application.as_deref())?;
         let update = match update.clone() {
-            AlertUpdate::Silence { duration_ms, .. } => {
-                AlertUpdate::Silence { duration_ms, application, max_severity }
+            AlertUpdate::Silence { duration_ms, max_severity: requested, .. } => {
+                AlertUpdate::Silence { duration_ms, application, max_severity: requested.or(max_severity) }
             }
             other => other,
         };
@@ -164,7 +180,7 @@ async fn apply(
     let outcomes = state.commit(requester, &commands, WriteMode::Batch).await?.outcomes;
     if outcomes.iter().any(|outcome| *outcome != CommandOutcome::Done) {
         let error = format!(
-            "the limit of {MAX_ALERT_RECORDS} alert records is reached; clear alerts or remove silences first"
+            "the limit of {MAX_ALERT_RECORDS} alert records or {MAX_SILENCES} silences per alert is reached; clear alerts or remove silences first"
         );
         return Err(ApiError::Rejected(StatusCode::CONFLICT, error));
     }

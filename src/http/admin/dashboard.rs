@@ -18,6 +18,7 @@ use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, header};
+use axum::response::IntoResponse;
 use futures_util::{Stream, StreamExt, stream};
 use rs_registry_api::applications::Overview;
 use rs_registry_api::dashboard::{DashboardLink, Hello, NodeState, Permissions, Rates, Tick, Viewer};
@@ -111,9 +112,23 @@ pub(crate) async fn sign_out(
     };
     match sign_in::accounts(&head) {
         Some(accounts) if ends_session => sign_in::sign_out(&state, accounts),
-        _ if is_named => unauthorized(&head.headers, SIGNED_OUT_PAGE),
+        _ if is_named => forget_password(&head),
         _ => redirect("../../"),
     }
+}
+
+/// The 401 also makes the browser prompt for a password. A cookie tells that retry from a new click, whose `nonce` differs.
+fn forget_password(head: &Parts) -> HttpResponse {
+    let response = unauthorized(&head.headers, SIGNED_OUT_PAGE);
+    let nonce =
+        QueryParameters::new(head.uri.query()).first("nonce").and_then(|nonce| nonce.parse::<u64>().ok());
+    let Some(nonce) = nonce else { return response };
+    let cookie = format!("rs-registry-signed-out={nonce}");
+    let headers = head.headers.get_all(header::COOKIE).into_iter().filter_map(|value| value.to_str().ok());
+    if headers.flat_map(|cookies| cookies.split(';')).any(|sent| sent.trim() == cookie) {
+        return redirect("../../");
+    }
+    ([(header::SET_COOKIE, format!("{cookie}; HttpOnly; SameSite=Strict"))], response).into_response()
 }
 
 /// Short enough that proxies do not treat the connection as idle.

@@ -63,7 +63,7 @@ pub(crate) async fn instances(
     listing(&state, move |state| {
         let view = state.state_machine.view();
         let clock = state.leases.timeline.clock();
-        let mut list = list_instances(&view, &query, &state.health.digests, clock);
+        let mut list = list_instances(&view, &query, clock);
         state.state_machine.with_registry(|registry| {
             let mut holds = state.hold_estimator(registry, clock);
             for row in &mut list.instances {

@@ -10,7 +10,7 @@ use rs_registry_core::registry::{AlertUpdate, HealthState, Registry};
 use tokio::time::{Instant, sleep};
 
 use super::delivery::{DeliveryFailureKind, WebhookSender};
-use super::message::{WebhookEvent, batch_len};
+use super::message::{MAX_TEXT_LINES, WebhookEvent};
 use super::reconcile::{PendingMessage, pending};
 use super::{Webhook, Webhooks};
 use crate::alerting::HealthMonitor;
@@ -50,7 +50,8 @@ impl Webhook {
                 sleep(POLL_INTERVAL).await;
                 continue;
             }
-            events.truncate(batch_len(&events));
+            // A chat may also receive the `events` format, and shows only its text.
+            events.truncate(self.batch_len(&events).min(MAX_TEXT_LINES));
             messages.truncate(events.len());
 
             record(&messages, |message| message.attempt.as_ref(), proposer).await;

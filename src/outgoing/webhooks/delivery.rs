@@ -34,6 +34,11 @@ pub(crate) enum DeliveryOutcome {
 pub(crate) trait WebhookSender {
     fn send(&self, events: &[WebhookEvent]) -> impl Future<Output = Result<(), DeliveryFailure>> + Send;
 
+    /// How many leading events fit in one request. Always at least 1.
+    fn batch_len(&self, events: &[WebhookEvent]) -> usize {
+        batch_len(events)
+    }
+
     /// Called after each failed attempt. `attempts` starts at 1.
     fn on_failure(&self, failure: &DeliveryFailure, attempts: u32);
 
@@ -50,9 +55,9 @@ pub(crate) async fn deliver_all(
     sender: &impl WebhookSender,
 ) -> DeliveryOutcome {
     let mut outcome = DeliveryOutcome::Complete;
-    while let Some(last) = events.get(batch_len(&events) - 1) {
+    while let Some(last) = events.get(sender.batch_len(&events) - 1) {
         let at_ms = last.at_ms;
-        let rest = events.split_off(batch_len(&events));
+        let rest = events.split_off(sender.batch_len(&events));
         let is_notice = events.iter().all(WebhookEvent::is_missed);
         match deliver(events, sender).await {
             DeliveryOutcome::Complete => events = rest,

@@ -11,7 +11,7 @@ use ring::hmac;
 use rs_registry_support::http_client::ServerUrl;
 use serde_json::json;
 
-use super::message::{WebhookEvent, body, text};
+use super::message::{MAX_TEXT_LINES, WebhookEvent, batch_len, body, text};
 use crate::config::WebhookFormat;
 
 /// Stays below Discord's message size limit, which is also plenty for other chat services.
@@ -55,6 +55,19 @@ impl PayloadFormat {
             WebhookFormat::Discord => Self::Discord,
             WebhookFormat::Teams => Self::Teams,
         }
+    }
+
+    /// How many leading events one request can carry without cutting any off. Always at least 1.
+    pub(crate) fn batch_len(self, events: &[WebhookEvent]) -> usize {
+        if self == Self::Events {
+            return batch_len(events);
+        }
+        let mut chars = 0;
+        let fits = |event: &&WebhookEvent| {
+            chars += event.text.chars().count() + 1;
+            chars <= MAX_TEXT_CHARS
+        };
+        events.iter().take(MAX_TEXT_LINES).take_while(fits).count().max(1)
     }
 
     /// Renders the request body for these events.
@@ -189,6 +202,21 @@ mod tests {
         let lines = &render(PayloadFormat::Teams)["attachments"][0]["content"]["body"];
         assert_eq!(lines.as_array().map(Vec::len), Some(2));
         assert_eq!(truncate(&"ö".repeat(5000)).chars().count(), MAX_TEXT_CHARS + 1);
+    }
+
+    #[test]
+    fn chat_batches_lose_no_event() {
+        for (length, requests) in [(10, 3), (230, 7)] {
+            let event =
+                |number| WebhookEvent { text: format!("{number:ö>length$}."), ..WebhookEvent::missed(0) };
+            let mut events: Vec<_> = (0..50).map(event).collect();
+            for _ in 0..requests {
+                let batch: Vec<_> = events.drain(..PayloadFormat::Text.batch_len(&events)).collect();
+                let body = PayloadFormat::Text.body("shop", &batch);
+                assert!(batch.iter().all(|event| body.contains(&event.text)), "{body}");
+            }
+            assert!(events.is_empty());
+        }
     }
 
     /// Test vector from the Standard Webhooks reference libraries.

@@ -14,10 +14,12 @@ use crate::config::WebhookEvents;
 use crate::dashboard::detail_at_change;
 
 /// Maximum lines in the text summary. Chat services do not display more.
-const MAX_TEXT_LINES: usize = 20;
+pub(super) const MAX_TEXT_LINES: usize = 20;
 /// Limits per request. A single event may exceed the size limit.
 const MAX_BATCH_EVENTS: usize = 100;
 const MAX_BATCH_BYTES: usize = 512 * 1024;
+/// From an ASCII character to its fullwidth form.
+const FULLWIDTH_OFFSET: u32 = 0xfee0;
 /// ID prefix of `missed` events.
 const MISSED_ID_PREFIX: &str = "missed-";
 
@@ -255,10 +257,11 @@ fn split_at_command(text: &str) -> Option<(&str, &str, &str)> {
     (is_plain && command.starts_with("rs-registry ")).then_some((before, command, after))
 }
 
-/// Sanitizes client-supplied text for chat services: a single line, without mentions or Markdown.
+/// Sanitizes client-supplied text for chat services: a single line, without mentions, entities or Markdown. It substitutes
+/// look-alikes, because the services share no escape syntax.
 fn escape_for_chat(text: &str) -> String {
     let characters: Vec<char> = text.chars().collect();
-    // An underscore inside a word is not markup, and Slack would show its backslash.
+    // An underscore inside a word is not markup.
     let is_inside_word = |at: usize| {
         at > 0 && [at - 1, at + 1].iter().all(|at| characters.get(*at).is_some_and(|it| it.is_alphanumeric()))
     };
@@ -267,9 +270,10 @@ fn escape_for_chat(text: &str) -> String {
         match character {
             '<' => safe.push('‹'),
             '>' => safe.push('›'),
-            '@' => safe.push('＠'),
             '_' if is_inside_word(at) => safe.push('_'),
-            '\\' | '*' | '_' | '~' | '`' | '[' | ']' | '|' | '#' => safe.extend(['\\', character]),
+            '@' | '&' | '\\' | '*' | '_' | '~' | '`' | '[' | ']' | '|' | '#' => {
+                safe.extend(char::from_u32(u32::from(character) + FULLWIDTH_OFFSET));
+            }
             '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => {
                 safe.push(' ')
             }
@@ -407,19 +411,19 @@ mod tests {
         let body: Value = serde_json::from_str(&body("shop", &events)).expect("JSON");
         assert_eq!(body["events"][0]["instance_id"], "<!channel>\n@all", "JSON fields are not escaped");
         assert_eq!(
-            escape_for_chat("[pay](http://x) *a* _b_ my_app"),
-            r"\[pay\](http://x) \*a\* \_b\_ my_app"
+            escape_for_chat("[pay](http://x) *a* _b_ my_app &commat;channel"),
+            "［pay］(http://x) ＊a＊ ＿b＿ my_app ＆commat;channel"
         );
     }
 
     #[test]
     fn only_plain_commands_remain_code_in_chat() {
         for (next_step, expected) in [
-            ("Run `rs-registry get A_` or *b*.", r"Run `rs-registry get A_` or \*b\*."),
+            ("Run `rs-registry get A_` or *b*.", "Run `rs-registry get A_` or ＊b＊."),
             ("`rs-registry a`, `rs-registry b`", "`rs-registry a`, `rs-registry b`"),
-            ("Check `rs-registry <!channel>`.", r"Check \`rs-registry ‹!channel›\`."),
-            ("Check `x`.", r"Check \`x\`."),
-            ("Run `rs-registry get", r"Run \`rs-registry get"),
+            ("Check `rs-registry <!channel>`.", "Check ｀rs-registry ‹!channel›｀."),
+            ("Check `x`.", "Check ｀x｀."),
+            ("Run `rs-registry get", "Run ｀rs-registry get"),
         ] {
             assert_eq!(escape_except_commands(next_step), expected);
         }

@@ -187,6 +187,10 @@ impl WebhookSender for Webhook {
         Ok(())
     }
 
+    fn batch_len(&self, events: &[WebhookEvent]) -> usize {
+        self.format.batch_len(events)
+    }
+
     fn on_failure(&self, failure: &DeliveryFailure, attempts: u32) {
         self.counts.failures.inc();
         let name = &self.name;

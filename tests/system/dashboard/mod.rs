@@ -4,6 +4,7 @@
 //! runs a script from `browser/` and fails if the script does.
 
 mod alerts;
+mod exactness;
 mod history;
 mod situations;
 mod views;
@@ -156,7 +157,7 @@ fn overrides_and_drains_work_from_the_keyboard() {
     for what in ["set_status", "remove_status"] {
         let entries: Vec<_> = audited.iter().filter(|line| line["what"] == what).collect();
         assert!(
-            entries.len() == 6 && entries.iter().all(|line| line["outcome"] == "done"),
+            entries.len() == 5 && entries.iter().all(|line| line["outcome"] == "done"),
             "{what}: {entries:?}"
         );
     }
@@ -173,7 +174,7 @@ fn confirmation_detects_last_up_instance_right_after_a_change() {
 
 #[test]
 #[ignore = "needs Chromium: tests/system/dashboard/run.sh"]
-fn undo_and_cancel_affect_only_changed_instances() {
+fn opposite_action_and_cancel_affect_only_changed_instances() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
     register_services(addr);
@@ -181,7 +182,7 @@ fn undo_and_cancel_affect_only_changed_instances() {
         let document = Document::new("MANY", &format!("many-{number}")).lease_secs(600);
         assert_eq!(document.register().expect(addr).status, 204);
     }
-    run_browser_script("undo.js", &script_params(&cluster));
+    run_browser_script("actions.js", &script_params(&cluster));
 }
 
 #[test]

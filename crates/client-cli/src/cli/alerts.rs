@@ -6,7 +6,7 @@ use anyhow::bail;
 use clap::{Args, Subcommand};
 use hyper::{Method, StatusCode};
 use rs_registry_api::alerts::{AlertList, AlertRequest, KeyedSilence, Severity, Silence};
-use rs_registry_support::input::parse_duration;
+use rs_registry_support::input::{integer_in_range, parse_duration};
 use serde_json::{Value, json};
 
 use super::admin_client::{AdminClient, parse};
@@ -75,7 +75,14 @@ enum Action {
         reason: String,
     },
     /// End a silence early
-    Unsilence(Target),
+    Unsilence {
+        #[command(flatten)]
+        target: Target,
+
+        /// End only the silence with this ID, from `get alerts` [default: all silences of the key]
+        #[arg(long, value_parser = integer_in_range::<u64>(1..=i64::MAX.cast_unsigned()))]
+        id: Option<u64>,
+    },
     /// Clear an application's outage, expired instances and min-instances, such as after retiring it
     Clear {
         #[command(flatten)]
@@ -120,7 +127,15 @@ impl Target {
     /// Silences the target and reports what the silence covers, which the node decides.
     async fn silence(&self, duration: &str, reason: String) -> anyhow::Result<ActionResult> {
         let (client, key) = (self.nodes.client()?, self.key());
+        // Given an info alert's key, the node would silence the whole application, as for a bare name.
+        let named = self.key.trim().strip_prefix(AVAILABILITY_PREFIX);
+        let before = if named.is_some() { try_list(&client, named).await } else { None };
+        let is_info = before
+            .iter()
+            .flat_map(|list| &list.alerts)
+            .any(|alert| alert.key == key && alert.severity == Severity::Info);
         let request = AlertRequest {
+            max_severity: is_info.then_some(Severity::Info),
             duration: Some(duration.to_owned()),
             reason: Some(reason),
             ..AlertRequest::default()
@@ -171,8 +186,11 @@ async fn perform(action: Action, output: OutputArgs) -> anyhow::Result<u8> {
             target.post("unacknowledge", AlertRequest::default(), "acknowledgment withdrawn").await
         }
         Action::Silence { target, duration, reason } => target.silence(&duration, reason).await,
-        Action::Unsilence(target) => {
-            target.post("unsilence", AlertRequest::default(), "no longer silenced").await
+        Action::Unsilence { target, id } => {
+            let request = AlertRequest { silence_id: id.map(u64::cast_signed), ..AlertRequest::default() };
+            target
+                .post("unsilence", request, if id.is_some() { "silence ended" } else { "no longer silenced" })
+                .await
         }
         Action::Clear { nodes, app } => {
             let client = nodes.client()?;
@@ -287,10 +305,10 @@ fn text(list: &AlertList) -> String {
 }
 
 fn silenced(list: &AlertList, key: &str, silence: &Silence) -> String {
-    let Silence { who, reason, until_ms, .. } = silence;
+    let Silence { id, who, reason, until_ms, .. } = silence;
     let by = if who.is_empty() { String::new() } else { format!(" by {who}") };
     let remaining = format_duration(until_ms - list.now_ms);
-    format!("Silenced{by} for another {remaining}: {reason} (covers {})", coverage(key, silence))
+    format!("Silenced{by} for another {remaining}: {reason} (covers {}); ID {id}", coverage(key, silence))
 }
 
 fn coverage(key: &str, silence: &Silence) -> String {

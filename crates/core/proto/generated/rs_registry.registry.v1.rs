@@ -474,6 +474,9 @@ pub struct AlertRecord {
     pub deliveries: ::prost::alloc::vec::Vec<ReceiverDelivery>,
     #[prost(message, optional, tag = "8")]
     pub ending: ::core::option::Option<AlertEnding>,
+    /// from format 10 on
+    #[prost(message, repeated, tag = "9")]
+    pub later_silences: ::prost::alloc::vec::Vec<AlertSilence>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReceiverDelivery {
@@ -745,6 +748,9 @@ pub struct SilenceAlert {
 pub struct UnsilenceAlert {
     #[prost(bool, tag = "1")]
     pub only_if_expired: bool,
+    /// the since_ms of one silence; absent: all; without effect before format 10
+    #[prost(sint64, optional, tag = "2")]
+    pub id: ::core::option::Option<i64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClearApplication {

@@ -14,6 +14,9 @@ pub const APPLICATION_LABEL: &str = "application";
 /// Twice the number of webhooks that can be configured, so that all of them can be replaced together.
 pub(super) const MAX_ALERT_RECEIVERS: usize = 16;
 
+/// Per alert key. Further silences are rejected.
+pub const MAX_SILENCES: usize = 20;
+
 /// Ordered by importance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -62,6 +65,7 @@ pub struct AlertSilence {
     /// Empty without authentication.
     pub who: String,
     pub reason: String,
+    /// Unique within its record, so it also serves as the ID.
     pub since_ms: i64,
     pub until_ms: i64,
     /// The highest severity that is silenced. `None` covers all severities.
@@ -101,9 +105,9 @@ pub struct AlertRecord {
     /// Retained until `deliveries` is empty or the alert fires again.
     pub ending: Option<AlertEnding>,
     pub acknowledgment: Option<Acknowledgment>,
-    /// Outlives the alert, so that it also covers a recurrence.
-    pub silence: Option<AlertSilence>,
-    /// Users with write access to this application may remove the silence.
+    /// Oldest first. They outlive the alert, so that they also cover a recurrence.
+    pub silences: Vec<AlertSilence>,
+    /// Users with write access to this application may remove the silences.
     pub application: Option<String>,
 }
 
@@ -116,13 +120,9 @@ pub enum AlertUpdate {
     Downgrade(Box<Notification>),
     /// Ends the alert and clears its acknowledgment. `resolution` summarizes the recovery; if it is `None`,
     /// the alert is dropped rather than resolved.
-    End {
-        resolution: Option<String>,
-    },
+    End { resolution: Option<String> },
     /// `None` withdraws the acknowledgment.
-    Acknowledge {
-        who: Option<String>,
-    },
+    Acknowledge { who: Option<String> },
     /// Silences the alert. The silence is attributed to the command's author.
     Silence {
         duration_ms: u64,
@@ -130,15 +130,13 @@ pub enum AlertUpdate {
         /// `None` covers all severities. Ignored before [`StorageFormat::ALERT_DELIVERIES`].
         max_severity: Option<Severity>,
     },
-    Unsilence,
-    /// Removes the silence if it has expired.
+    /// Removes the silence with this ID, or else all. The ID is ignored before [`StorageFormat::MULTIPLE_SILENCES`].
+    Unsilence { id: Option<i64> },
+    /// Removes the silences that have expired.
     ExpireSilence,
     /// Records what a webhook received. `None` means that it does not consider the alert to be firing.
     /// Ignored before [`StorageFormat::ALERT_DELIVERIES`].
-    SetDelivery {
-        receiver: String,
-        delivery: Option<AlertDelivery>,
-    },
+    SetDelivery { receiver: String, delivery: Option<AlertDelivery> },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -173,8 +171,25 @@ pub struct AlertEvent {
 }
 
 impl AlertRecord {
-    pub fn active_silence(&self, now_ms: i64) -> Option<&AlertSilence> {
-        self.silence.as_ref().filter(|silence| now_ms < silence.until_ms)
+    pub fn active_silences(&self, now_ms: i64) -> impl Iterator<Item = &AlertSilence> {
+        self.silences.iter().filter(move |silence| now_ms < silence.until_ms)
+    }
+
+    pub fn has_expired_silence(&self, now_ms: i64) -> bool {
+        self.silences.iter().any(|silence| silence.until_ms <= now_ms)
+    }
+
+    /// A silence ends no other, except the one that it merely extends.
+    fn add_silence(&mut self, mut new: AlertSilence) {
+        if let Some(last) = self.silences.last() {
+            new.since_ms = new.since_ms.max(last.since_ms + 1);
+        }
+        self.silences.retain(|old| {
+            let is_same =
+                old.who == new.who && old.reason == new.reason && old.max_severity == new.max_severity;
+            !is_same || old.until_ms > new.until_ms
+        });
+        self.silences.push(new);
     }
 
     /// The delivery of the current notification. `None` unless the alert is firing.
@@ -187,7 +202,7 @@ impl AlertRecord {
         self.notification.is_none()
             && self.ending.is_none()
             && self.acknowledgment.is_none()
-            && self.silence.is_none()
+            && self.silences.is_empty()
     }
 
     /// Eviction priority: when the store is full, the lowest value is evicted first. Critical alerts rank
@@ -196,7 +211,7 @@ impl AlertRecord {
         let severity = self.notification.as_ref().map(|it| it.severity);
         (
             severity == Some(Severity::Critical),
-            self.acknowledgment.is_some() || self.silence.is_some(),
+            self.acknowledgment.is_some() || !self.silences.is_empty(),
             severity,
         )
     }
@@ -209,6 +224,7 @@ impl AlertRecord {
         format: StorageFormat,
     ) -> Option<(AlertTransition, Notification)> {
         let has_deliveries = format >= StorageFormat::ALERT_DELIVERIES;
+        let has_multiple_silences = format >= StorageFormat::MULTIPLE_SILENCES;
         match update {
             AlertUpdate::Fire(notification) => {
                 let notification = *notification;
@@ -259,11 +275,17 @@ impl AlertRecord {
                 let (who, reason) = (author.user.to_string(), author.reason.to_string());
                 let until_ms = now_ms.saturating_add_unsigned(duration_ms);
                 let max_severity = max_severity.filter(|_| has_deliveries);
-                self.silence = Some(AlertSilence { who, reason, since_ms: now_ms, until_ms, max_severity });
+                if !has_multiple_silences {
+                    self.silences.clear();
+                }
+                self.add_silence(AlertSilence { who, reason, since_ms: now_ms, until_ms, max_severity });
                 self.application = application;
             }
-            AlertUpdate::Unsilence => self.silence = None,
-            AlertUpdate::ExpireSilence => self.silence = self.active_silence(now_ms).cloned(),
+            AlertUpdate::Unsilence { id: Some(id) } if has_multiple_silences => {
+                self.silences.retain(|silence| silence.since_ms != id)
+            }
+            AlertUpdate::Unsilence { .. } => self.silences.clear(),
+            AlertUpdate::ExpireSilence => self.silences.retain(|silence| now_ms < silence.until_ms),
             AlertUpdate::SetDelivery { receiver, delivery } if has_deliveries => {
                 self.set_delivery(receiver, delivery)
             }

@@ -124,12 +124,22 @@ impl From<&AlertRecord> for message::AlertRecord {
             notification,
             notified_ms,
             acknowledgment,
-            silence,
+            silences,
             application,
             is_downgraded,
             deliveries,
             ending,
         } = record.clone();
+        let mut silences =
+            silences.into_iter().map(|AlertSilence { who, reason, since_ms, until_ms, max_severity }| {
+                message::AlertSilence {
+                    max_severity: max_severity.map(encode_severity),
+                    who,
+                    reason,
+                    since_ms,
+                    until_ms,
+                }
+            });
         Self {
             is_downgraded,
             deliveries: deliveries
@@ -145,15 +155,8 @@ impl From<&AlertRecord> for message::AlertRecord {
             notified_ms,
             acknowledgment: acknowledgment
                 .map(|Acknowledgment { who, since_ms }| message::Acknowledgment { who, since_ms }),
-            silence: silence.map(|AlertSilence { who, reason, since_ms, until_ms, max_severity }| {
-                message::AlertSilence {
-                    max_severity: max_severity.map(encode_severity),
-                    who,
-                    reason,
-                    since_ms,
-                    until_ms,
-                }
-            }),
+            silence: silences.next(),
+            later_silences: silences.collect(),
             application,
         }
     }
@@ -172,6 +175,7 @@ impl TryFrom<message::AlertRecord> for AlertRecord {
             is_downgraded,
             deliveries,
             ending,
+            later_silences,
         } = record;
         let delivery = |message::ReceiverDelivery { receiver, delivery }| {
             let delivery = delivery.ok_or(DecodeError::Missing("an alert delivery"))?;
@@ -185,7 +189,11 @@ impl TryFrom<message::AlertRecord> for AlertRecord {
             notified_ms,
             acknowledgment: acknowledgment
                 .map(|message::Acknowledgment { who, since_ms }| Acknowledgment { who, since_ms }),
-            silence: silence.map(AlertSilence::try_from).transpose()?,
+            silences: silence
+                .into_iter()
+                .chain(later_silences)
+                .map(AlertSilence::try_from)
+                .collect::<Result<_, _>>()?,
             application,
         })
     }
@@ -276,8 +284,12 @@ impl From<AlertUpdate> for Update {
                 let max_severity = max_severity.map(encode_severity);
                 Self::Silence(message::SilenceAlert { duration_ms, application, max_severity })
             }
-            AlertUpdate::Unsilence => Self::Unsilence(message::UnsilenceAlert { only_if_expired: false }),
-            AlertUpdate::ExpireSilence => Self::Unsilence(message::UnsilenceAlert { only_if_expired: true }),
+            AlertUpdate::Unsilence { id } => {
+                Self::Unsilence(message::UnsilenceAlert { only_if_expired: false, id })
+            }
+            AlertUpdate::ExpireSilence => {
+                Self::Unsilence(message::UnsilenceAlert { only_if_expired: true, id: None })
+            }
             AlertUpdate::SetDelivery { receiver, delivery } => {
                 Self::SetDelivery(encode_delivery(receiver, delivery))
             }
@@ -298,8 +310,10 @@ impl TryFrom<Update> for AlertUpdate {
                 let max_severity = max_severity.map(decode_severity).transpose()?;
                 Self::Silence { duration_ms, application, max_severity }
             }
-            Update::Unsilence(message::UnsilenceAlert { only_if_expired: false }) => Self::Unsilence,
-            Update::Unsilence(message::UnsilenceAlert { only_if_expired: true }) => Self::ExpireSilence,
+            Update::Unsilence(message::UnsilenceAlert { only_if_expired: false, id }) => {
+                Self::Unsilence { id }
+            }
+            Update::Unsilence(message::UnsilenceAlert { only_if_expired: true, .. }) => Self::ExpireSilence,
             Update::SetDelivery(message::ReceiverDelivery { receiver, delivery }) => {
                 Self::SetDelivery { receiver, delivery: delivery.map(AlertDelivery::try_from).transpose()? }
             }

@@ -108,6 +108,9 @@ impl Registry {
         let is_new = previous.is_none();
         let mut record = previous.map(|it| AlertRecord::clone(it)).unwrap_or_default();
         let transition = record.apply(update, &self.author, self.now_ms, self.format);
+        if record.silences.len() > super::MAX_SILENCES {
+            return CommandOutcome::TooLarge;
+        }
         if is_new && !record.is_empty() && !self.make_room_for(&record, changes) {
             return CommandOutcome::TooLarge;
         }

@@ -51,7 +51,7 @@ use std::sync::{Arc, OnceLock};
 pub use address::{ProbeAddress, parse_address};
 pub use alert_record::{
     APPLICATION_LABEL, Acknowledgment, AlertDelivery, AlertEnding, AlertEvent, AlertRecord, AlertSilence,
-    AlertTransition, AlertUpdate, Notification, Severity,
+    AlertTransition, AlertUpdate, MAX_SILENCES, Notification, Severity,
 };
 pub use app_history::{AppHistory, ExpiredInstance, MIN_INSTANCES_KEY, RECENT_WINDOW_MS, STARTUP_GRACE_MS};
 pub use application_health::{ApplicationHealth, HealthContribution, HealthCounter, Liveness, RECENT_LOSS};

@@ -7,6 +7,7 @@ import { Question } from "../shared/api.js";
 import { create, required } from "../shared/dom.js";
 import { KeyedChildren, setText } from "../shared/elements.js";
 import { EventFeed } from "../shared/event_feed.js";
+import { describeKey } from "../shared/event_text.js";
 import { FailureLine } from "../shared/failure.js";
 import { count, dayAndTime, plural, span } from "../shared/format.js";
 import { alertDenial, writeDenial } from "../shared/permissions.js";
@@ -97,7 +98,7 @@ export class AlertsPage {
     const overflow = more > 0 ? `and ${count(more)} more. Open an application to see all of its alerts.` : "";
     setText(required("firing-note"), alerts.length === 0 ? "No alerts are firing." : `${overflow} ${filtered}`.trim());
     const alertsByKey = new Map(alerts.map((alert) => [alert.key, alert]));
-    this.#silences.show(silences.map((silence) => [silence.key, { silence, alert: alertsByKey.get(silence.key), now }]));
+    this.#silences.show(silences.map((silence) => [`${silence.key} ${silence.id}`, { silence, alert: alertsByKey.get(silence.key), now }]));
     required("silence-table").hidden = silences.length === 0;
     setText(required("silences-note"), silences.length === 0 ? "No active silences." : "");
   }
@@ -141,7 +142,7 @@ class SilenceRow {
   #user = create("td", { data: { label: "User" } });
   #reason = create("td", { data: { label: "Reason" } });
   #remove = create("button", { type: "button" }, "Unsilence");
-  #key = "";
+  #silence = { key: "", id: 0 };
   element = create("tr", {}, create("td", {}, this.#application, this.#scope), this.#expiry, this.#user, this.#reason, create("td", { className: "row-action" }, this.#remove));
 
   /** @param {() => void} onRemove */
@@ -149,17 +150,19 @@ class SilenceRow {
     this.#remove.addEventListener("click", async () => {
       // This row is about to be removed.
       required("silences-title").focus();
-      await removeSilence(this.#key);
+      await removeSilence(this.#silence);
       onRemove();
     });
   }
 
   /** @param {{silence: Silence, alert: Alert | undefined, now: number}} row */
-  show({ silence: { key, who, reason, until_ms: until, max_severity: maxSeverity }, alert, now }) {
+  show({ silence: { key, id, who, reason, until_ms: until, max_severity: maxSeverity }, alert, now }) {
     const [, prefix, named] = key.match(/^(all|application) (.+)$/s) ?? [];
     const application = alert?.labels.application ?? named;
-    const scope = prefix === "all" ? "all alerts" : (alert?.summary ?? (prefix ? "availability alert" : key));
-    this.#key = key;
+    // An alert that has escalated is not the one that was silenced.
+    const summary = (maxSeverity ?? alert?.severity) === alert?.severity ? alert?.summary : undefined;
+    const scope = prefix === "all" ? "all alerts" : (summary ?? (prefix ? "availability alert" : describeKey(key)));
+    this.#silence = { key, id };
     this.#application.hidden = application === undefined;
     this.#application.href = linkTo({ app: application ?? "" });
     setText(this.#application, application ?? "");

@@ -2,8 +2,7 @@
 
 import { Question } from "../shared/api.js";
 import { byId } from "../shared/elements.js";
-import { ask, askToRemove } from "../shared/actions.js";
-import { leaseState } from "../shared/lease.js";
+import { ask } from "../shared/actions.js";
 import { isNameable } from "../shared/override.js";
 import { writeDenial } from "../shared/permissions.js";
 import { Sheet } from "./sheet.js";
@@ -130,15 +129,8 @@ function actions() {
   const [app, id] = key;
   const why = noWrite;
   const zone = received.facts.find(([name]) => name === "Zone")?.[1] ?? null;
-  const instance = { app, id, zone, standing: received.standing, overridden: received.overridden, override_expires_ms: received.override_expires_ms };
-  const offered = [];
-  if (received.status !== "OUT_OF_SERVICE") {
-    offered.push(["Take out of service", { why, act: () => ask("out", [instance]) }]);
-    offered.push(["Drain", { why, act: () => ask("drain", [instance]) }]);
-  }
-  // Nobody else ends its lease for a while, and its process may be dead.
-  const isKept = leaseState({ ...received.lease, app }, received.now_ms, node).kind === "kept";
-  if (isKept) offered.push(["Deregister", { why, act: () => askToRemove(instance) }]);
-  if (received.overridden !== null) offered.push(["Return to service", { why, act: () => ask("back", [instance]) }]);
-  return offered;
+  const instance = { app, id, zone, standing: received.standing, overridden: received.overridden };
+  const offered = [["Take out of service", "out"], ["Drain", "drain"], ["Deregister", "remove"]];
+  if (received.overridden !== null) offered.unshift(["Return to service", "back"]);
+  return offered.map(([text, kind]) => [text, { why, act: () => ask(kind, [instance]) }]);
 }

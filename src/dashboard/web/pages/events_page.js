@@ -101,7 +101,9 @@ function updateFeed() {
   const { since, until, range, ...filters } = query;
   const lastMs = RANGES.find(({ name }) => name === range)?.ms;
   const emptyText = Object.keys(query).length > 0 ? "No events match these filters" : "No events";
-  feed.setQuery(isShown ? { filters, since: parseEpochMs(since), until: parseEpochMs(until), lastMs, emptyText } : null);
+  const isReversed = Number(since) > Number(until);
+  required("changes-error").textContent = isReversed ? "From must be earlier than To." : "";
+  feed.setQuery(isShown && !isReversed ? { filters: { ...filters, partial: "yes" }, since: parseEpochMs(since), until: parseEpochMs(until), lastMs, emptyText } : null);
 }
 
 const isUtc = () => timeZones()[0] === "UTC";

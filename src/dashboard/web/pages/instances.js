@@ -48,6 +48,8 @@ let scrollTarget = 0;
 let isDrawDue = false;
 /** The first instance that is found is to be opened. */
 let isOpening = false;
+/** The filters under which instances were selected. */
+let selectionFilters = "";
 
 /** `onQuery` is called when the query changes, `onSearch` when somebody begins to search. `isApplication` tests a name. */
 export function begin(onQuery, onSearch, isApplication) {
@@ -105,7 +107,7 @@ function filters() {
 }
 
 /** The API includes lanes by default, and the page does not. */
-const apiFilters = () => ({ lanes: "no", ...filters() });
+export const apiFilters = () => ({ lanes: "no", ...filters() });
 
 export const application = () => query?.app ?? "";
 
@@ -187,6 +189,8 @@ function update({ scrollsTo = 0 } = {}) {
   isAwaited = true;
   isOpening = false;
   scrollTarget = scrollsTo;
+  if (selectionFilters !== JSON.stringify(filters())) selection.clear();
+  selectionFilters = JSON.stringify(filters());
   clearTimeout(slowness);
   slowness = setTimeout(() => setOld(true), SLOW_MS);
   drawFilters();
@@ -221,7 +225,7 @@ function receive(received) {
   }
   listed = received;
   if (isAwaited) table.reset();
-  selection.renew(listed.instances);
+  selection.renew(listed);
   now = Math.max(now, received.now_ms);
   drawFilters();
   drawMatched();

@@ -63,7 +63,8 @@ export class Sheet {
     this.#shown = isGone ? { ...this.#shown, history: received.history } : received;
     this.#isGone = isGone;
     const before = this.#shown.lease ? " Its last known state is shown below." : "";
-    setText(this.#gone, `This instance is not registered: it deregistered, expired, or never existed.${before}`);
+    const removal = received.history.events.find(({ what }) => ["expired", "cancelled"].includes(what));
+    setText(this.#gone, `This instance is not registered${removal ? ` since ${moment(removal.at_ms)}: ${wordsOf(removal)}` : ", and this node has no record of its removal"}.${before}`);
     this.#gone.hidden = !isGone;
     this.#standing.hidden = false;
     if (isGone) {
@@ -290,11 +291,19 @@ function reasonFor(instance, now, leaseState) {
 function originOf(instance) {
   const { now_ms: now, status, overridden, overridden_since_ms: since, overridden_by: who, override_reason: reason, override_expires_ms: expires } = instance;
   const when = (at) => (at === null ? "" : `, since ${momentNear(now, at)}`);
-  const set = `set by ${who ?? "an override"}${when(since)}${expires ? `, until ${momentNear(now, expires)}` : ""}${reason === null ? "" : `: “${reason}”`}`;
+  const set = `set by ${who ?? "an override"}${when(since)}, until ${expires ? momentNear(now, expires) : endOf(instance)}${reason === null ? "" : `: “${reason}”`}`;
   if (overridden === status) return set;
   const said = `${status === "UP" ? "" : "reported by the client"}${when(changedAt(instance))}`.replace(/^, /, "");
   // Nobody is sent to a process that says that it is down.
   return overridden === null ? said : `${said}; ${statusWord(overridden)} is ${set}`;
+}
+
+/** What ends an override that has no duration. */
+function endOf({ override_ends_with: end, overridden_since_ms: since, history }) {
+  const drain = history.events.find(({ what, at_ms: at }) => what.startsWith("drain") && at >= since);
+  if (end === "removal") return "an operator removes it";
+  if (end === "exit") return "its process exits (a drain in progress, or a shutdown hook)";
+  return `it registers again${drain ? ` (${drain.reason && drain.what !== "drained" ? drain.reason : wordsOf(drain)})` : ""}`;
 }
 
 /** When an instance came into its status, or null if this node does not know. */
@@ -332,8 +341,8 @@ function words(event) {
 
 function wordsOf(event) {
   if (event.what === "expired") return isCrash(event.what, event.reason) ? "crashed" : "lease expired";
-  if (event.what === "cancelled") return "deregistered";
-  if (event.what === "registered") return "registered";
+  const fixed = { cancelled: "deregistered", registered: "registered", drained: "drain finished", drain_failed: "not confirmed" }[event.what];
+  if (fixed) return fixed;
   const said = event.what === "registered_again" && event.fields.length === 0 ? ["registered again"] : [];
   const [before, after] = event.status;
   if (before !== after) said.push(`${statusWord(before)} → ${statusWord(after)}`);

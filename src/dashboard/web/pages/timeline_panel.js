@@ -48,6 +48,8 @@ export class TimelinePanel {
   /** @type {Timeline | null} */
   #timeline = null;
   #isStale = false;
+  /** The history records a quorum loss only once it is over. */
+  #quorumLostAt = Infinity;
   #timeZone = "";
   #debounce = 0;
 
@@ -92,6 +94,7 @@ export class TimelinePanel {
   /** @param {import("../shared/history.js").NodeState} state */
   tick(state) {
     this.#feed.tick(state);
+    this.#quorumLostAt = state.cluster_summary.quorum_lost ? state.now_ms - state.cluster.last_contact_ms : Infinity;
     if (this.#timeZone !== timeZones()[0]) this.#draw();
     const hasNewBucket = this.#timeline !== null && this.#zoom === null && state.now_ms - this.#timeline.now_ms > this.#timeline.bucket_ms;
     if ((this.#isStale || hasNewBucket) && this.#request.isDue(true)) this.#refresh();
@@ -150,7 +153,8 @@ export class TimelinePanel {
       this.#refresh();
       return;
     }
-    this.#timeline = timeline;
+    const { buckets, from_ms: from, bucket_ms: bucketMs } = timeline;
+    this.#timeline = { ...timeline, buckets: buckets.map((bucket, index) => (from + (index + 1) * bucketMs > this.#quorumLostAt ? null : bucket)) };
     this.#draw();
   }
 

@@ -1,15 +1,15 @@
-// Takes instances out of service, drains them, and puts them back, after a question that says what it means.
+// Takes instances out of service, drains them, puts them back and deregisters them, after a question that says what it means.
 
 import { Copyable, quoted } from "./clipboard.js";
 import { bodyOf, drain } from "./drains.js";
 import { byId, element } from "./elements.js";
 import { count, moment, plural } from "./format.js";
-import { pathOf, requestFor, send } from "./override.js";
+import { requestFor } from "./override.js";
 import { writeDenial } from "./permissions.js";
 import { Progress } from "./progress.js";
 import { DURATIONS, MAX_REASON_LENGTH, asCommand, choice, question } from "./question.js";
 import { Remaining } from "./remaining.js";
-import * as writes from "./writes.js";
+import { write } from "./writes.js";
 
 /** A question names so many instances. */
 const MOST_NAMED = 8;
@@ -24,12 +24,11 @@ const KINDS = {
     title: "Take out of service?",
     action: "Take out of service",
     done: "out of service",
-    undone: "back in service",
+    opposite: "back",
     text(isOne) {
       const restart = format >= FORMAT_WITH_KEPT_OVERRIDES ? "survives a restart" : "ends with a restart";
-      return `Callers that honor the status stop using ${isOne ? "it" : "them"} after their next registry fetch. The override ${restart} of the instance.`;
+      return `Callers that honor the status stop using ${isOne ? "it" : "them"} after their next registry fetch. The override ${restart} of the instance, and replaces a drain or another override.`;
     },
-    others: (number) => `${plural(number, "other is", "others are")} already out of service.`,
     /** The override that the instances then have. */
     to: "OUT_OF_SERVICE",
     command: "out-of-service",
@@ -37,6 +36,7 @@ const KINDS = {
   drain: {
     title: "Drain before shutdown?",
     action: "Drain",
+    opposite: "back",
     text: (isOne) =>
       `Callers that honor the status stop using ${isOne ? "it" : "them"}. This page shows which callers still have a stale registry. ${isOne ? "It" : "Each"} returns to service when a new process registers.`,
   },
@@ -44,31 +44,33 @@ const KINDS = {
     title: "Return to service?",
     action: "Return to service",
     done: "back in service",
-    undone: "out of service",
+    opposite: "out",
     text: (isOne) =>
       format >= FORMAT_WITH_OWN_STATUS
         ? `${isOne ? "It" : "Each"} reverts to the status that its client last registered with, which may not be UP.`
         : `${isOne ? "It" : "Each"} is UNKNOWN until its client registers again, which takes up to one heartbeat interval (30 s by default).`,
-    others: (number) => `${plural(number, "other has", "others have")} no override.`,
     to: null,
     command: "remove",
+  },
+  remove: {
+    title: "Deregister?",
+    action: "Deregister",
+    done: "deregistered",
+    text: (isOne) => `Callers stop using ${isOne ? "it" : "them"} after their next registry fetch. A client that is still running registers again with its next heartbeat.`,
+    to: "GONE",
   },
 };
 
 let format = 0;
-/** The cluster's clock. */
-let nowMs = 0;
 let onWrite;
 
 /** `written` is called after each change. */
 export function begin(written) {
   onWrite = written;
-  writes.begin(written);
 }
 
 export function tick(state) {
   format = state.cluster.format;
-  nowMs = state.now_ms;
 }
 
 /** The instances that a question is about; those to put back with who took them out, who may have had a reason. */
@@ -85,9 +87,9 @@ function originOf({ app, id, label = id, overridden_since_ms: since = null, over
   return `${label} of ${app}${when}${who === null ? "" : ` by ${who}`}${reason === null ? "" : `: “${reason}”`}`;
 }
 
-/** The instances that the action would change. If the page knows of none, all: somebody may just have changed them. */
+/** Only instances with an override can return to service. If the page knows of none, all: somebody may just have changed them. */
 function concerned(to, instances) {
-  const found = to === undefined ? instances : instances.filter(({ overridden }) => overridden !== to);
+  const found = to === null ? instances.filter(({ overridden }) => overridden !== null) : instances;
   return found.length > 0 ? found : instances;
 }
 
@@ -96,7 +98,7 @@ function concerned(to, instances) {
  * before.
  */
 export function ask(kind, given, onDone = () => {}) {
-  const { title, action, text, others: describeOthers, to } = KINDS[kind];
+  const { title, action, text, to } = KINDS[kind];
   if (given.length === 0 || isRefused(given)) return;
   const instances = concerned(to, given);
   const others = given.length - instances.length;
@@ -107,7 +109,7 @@ export function ask(kind, given, onDone = () => {}) {
   const showCommands = () => commands.show(commandsFor(kind, instances, reason.value.trim(), duration.value));
   showCommands();
   for (const field of [reason, duration]) field.addEventListener("input", showCommands);
-  const changes = instances.map(({ app, id, override_expires_ms: expires }) => ({ app, id, to, undoDuration: timeLeft(expires) }));
+  const changes = instances.map((instance) => ({ ...instance, to }));
   let failures = [];
   question({
     title,
@@ -115,7 +117,7 @@ export function ask(kind, given, onDone = () => {}) {
     text: text(instances.length === 1),
     parts: [
       instances.length > 1 ? namesOf(kind, instances) : "",
-      others === 0 ? "" : element("p", { className: "quiet" }, describeOthers(others)),
+      others === 0 ? "" : element("p", { className: "quiet" }, `${plural(others, "other has", "others have")} no override.`),
       remaining?.element,
       kind === "out" && format >= FORMAT_WITH_TIMED_OVERRIDES ? element("label", {}, "Duration", duration) : "",
       element("label", {}, "Reason (optional)", reason),
@@ -143,9 +145,6 @@ export function ask(kind, given, onDone = () => {}) {
 
 const nameOf = ({ app, id }) => `${id} of ${app}`;
 
-/** Undo restores a timed override with the time that it had left. */
-const timeLeft = (expiresMs) => (expiresMs ? `${Math.max(1, Math.ceil((expiresMs - nowMs) / 1000))}s` : "");
-
 /** Says why these instances cannot be changed, if that is so. */
 function isRefused(instances) {
   const denial = writeDenial(instances);
@@ -153,31 +152,26 @@ function isRefused(instances) {
   return denial !== "";
 }
 
-/** Asks before the lease of an instance is cancelled: one that is silent, and that self-preservation keeps. */
-export function askToRemove(instance) {
-  if (isRefused([instance])) return;
-  question({
-    title: "Deregister instance?",
-    about: nameOf(instance),
-    text: "Callers stop using it after their next registry fetch. If the process is still running, it registers again with its next heartbeat.",
-    parts: [asCommand(new Copyable().show(`curl -X DELETE ${quoted(base() + pathOf(instance))}`))],
-    action: "Deregister",
-    act: async () => writeDenial([instance]) || send("DELETE", pathOf(instance)),
-    onDone: onWrite,
-  });
-}
-
 /** Starts the action. Returns the `problem` if the only instance could not be changed, else null, and those that `failed`. */
 async function run(kind, changes, reason, isWanted) {
   if (kind === "drain") {
-    const onBegin = (progress, reversals) => {
+    const onBegin = (progress) => {
       onWrite();
-      writes.offerUndo(progress, reversals, KINDS.out, { isDrain: true });
+      offerOpposite(kind, progress, changes);
     };
     return { problem: await drain(changes, reason, { isWanted, onBegin, onEnd: onWrite }), failed: [] };
   }
-  const { done, undone } = KINDS[kind];
-  return writes.write(changes, { done, undone, reason, isWanted });
+  const result = await write(changes, { done: KINDS[kind].done, reason, isWanted });
+  onWrite();
+  if (result.problem === null) offerOpposite(kind, result.progress, result.changed);
+  return result;
+}
+
+/** The opposite action has its usual question. An instance counts as healthy there until the page has read it again. */
+function offerOpposite(kind, progress, changes) {
+  const { opposite } = KINDS[kind];
+  const instances = changes.map(({ app, id, zone, label }) => ({ app, id, zone, label, standing: "UP" }));
+  if (opposite && instances.length > 0) progress.offer(`${KINDS[opposite].action}…`, () => ask(opposite, instances, () => progress.close()));
 }
 
 const base = () => new URL("./", document.baseURI).href;
@@ -188,7 +182,7 @@ function commandsFor(kind, instances, reason, duration) {
     return `curl -N ${base()}api/drains -H 'Content-Type: application/json' -d ${quoted(bodyOf(instances, reason))}`;
   }
   const because = reason ? ` --reason ${quoted(reason)}` : "";
-  const own = instances.map(({ app, id }) => `rs-registry put-status ${quoted(app)} ${quoted(id)} ${KINDS[kind].command}${duration && ` --for ${duration}`}${because} --urls ${base()}`);
+  const own = instances.map(({ app, id }) => `rs-registry ${kind === "remove" ? "delete" : "put-status"} ${quoted(app)} ${quoted(id)}${kind === "remove" ? "" : ` ${KINDS[kind].command}`}${duration && ` --for ${duration}`}${because} --urls ${base()}`);
   return [...curls(kind, instances, reason, duration), "# or", ...own].join("\n");
 }
 

@@ -12,11 +12,14 @@ import { DURATIONS, MAX_REASON_LENGTH, asCommand, choice, question } from "./que
 /** @typedef {import("./alerts.js").Alert} Alert */
 
 const MAX_NAME_LENGTH = 60;
+const REPEAT_MS = 1500;
 const DEFAULT_SILENCE = "2h";
 
 /** The name that an unauthenticated viewer entered in this browser. */
 const savedName = new KeptTexts("own-name");
 let userName = "";
+/** The alert keeps its button until the node’s next event, so a double click would acknowledge it twice. */
+let lastAcknowledged = { key: "", at: 0 };
 
 /** @param {string} name Empty if the viewer is not signed in. */
 export function setUserName(name) {
@@ -50,6 +53,8 @@ async function postAndReport(alert, action, fields = {}) {
 export function toggleAcknowledgment(alert) {
   if (alert.acknowledgment !== null) return postAndReport(alert, "unacknowledge");
   const knownName = userName || savedName.all[0];
+  if (lastAcknowledged.key === alert.key && performance.now() - lastAcknowledged.at < REPEAT_MS) return undefined;
+  if (knownName) lastAcknowledged = { key: alert.key, at: performance.now() };
   if (knownName) return postAndReport(alert, "acknowledge", { who: knownName });
   const name = input({ maxLength: MAX_NAME_LENGTH, autocomplete: "name" });
   return question({
@@ -70,7 +75,7 @@ export function toggleAcknowledgment(alert) {
 
 /** @param {Alert} alert */
 export function toggleSilence(alert) {
-  if (alert.silence !== null) return postAndReport(alert, "unsilence");
+  if (alert.silence !== null) return postAndReport(alert, "unsilence", { silence_id: alert.silence.id });
   const duration = choice("confirm-duration", DURATIONS, DEFAULT_SILENCE);
   const reason = input({ id: "confirm-reason", maxLength: MAX_REASON_LENGTH, autocomplete: "off" });
   const equivalent = new Copyable();
@@ -80,12 +85,12 @@ export function toggleSilence(alert) {
   return question({
     title: "Silence alert",
     about: alert.summary,
-    text: "A silenced alert is left out of webhooks, metrics and the headline for all users, even if it ends and fires again.",
+    text: "A silenced alert is left out of webhooks, metrics and the headline for all users, even if it ends and fires again. A higher severity is not silenced.",
     parts: [element("label", {}, "Duration", duration), element("label", {}, "Reason", reason), asCommand(equivalent)],
     action: "Silence",
     async act() {
       if (reason.value.trim() === "") return "Enter a reason.";
-      return post(alert, "silence", { duration: duration.value, reason: reason.value.trim() });
+      return post(alert, "silence", { max_severity: alert.severity, duration: duration.value, reason: reason.value.trim() });
     },
   });
 }
@@ -121,9 +126,9 @@ export function createSilence(applications, onDone) {
   });
 }
 
-/** @param {string} key */
-export async function removeSilence(key) {
-  const error = await send("POST", "api/alerts/unsilence", { key });
+/** @param {{key: string, id: number}} silence */
+export async function removeSilence({ key, id }) {
+  const error = await send("POST", "api/alerts/unsilence", { key, silence_id: id });
   if (error !== null) new Progress().finish(`Could not remove the silence “${key}”: ${error}`);
 }
 

@@ -12,7 +12,7 @@ import { alertDenial } from "./permissions.js";
 /**
  * @typedef {"critical" | "warning" | "info"} Severity
  * @typedef {{severity: Severity | null, text: string}} Headline
- * @typedef {{key: string, who: string, reason: string, until_ms: number, max_severity: string | null}} Silence
+ * @typedef {{key: string, id: number, who: string, reason: string, until_ms: number, max_severity: string | null}} Silence
  * @typedef {keyof typeof SEVERITY_LABELS} ShownSeverity
  *
  * @typedef {object} Alert
@@ -30,7 +30,7 @@ import { alertDenial } from "./permissions.js";
  * @property {number} expired
  * @property {number} affected
  * @property {{who: string, since_ms: number} | null} acknowledgment
- * @property {{who: string, reason: string, until_ms: number} | null} silence
+ * @property {Omit<Silence, "key"> | null} silence
  *
  * @typedef {object} Health The response of `GET /api/alerts`.
  * @property {number} now_ms
@@ -210,7 +210,7 @@ class AlertRow {
    * @param {(alert: Alert) => unknown} handler
    */
   #onClick(target, handler) {
-    target.addEventListener("click", () => this.#alert && handler(this.#alert));
+    target.addEventListener("click", ({ detail: clicks }) => clicks < 2 && this.#alert && handler(this.#alert));
   }
 
   /** @param {{alert: Alert, isExpandedByDefault: boolean, now: number}} shown */
@@ -228,14 +228,16 @@ class AlertRow {
     setText(this.#age, span(now - alert.since_ms));
     if (!this.#hasUserChoice) this.#setExpanded(isExpandedByDefault);
     setText(this.#acknowledgment, acknowledgment ? `Acknowledged by ${acknowledgment.who} at ${shortMomentNear(now, acknowledgment.since_ms)}` : "");
-    setText(this.#silence, silence ? `Silenced until ${shortMomentNear(now, silence.until_ms)}${attribution(silence)}` : "");
+    // A maintenance window covers more than this alert, so only the list of silences can end it.
+    const isWindow = silence?.max_severity === null;
+    setText(this.#silence, silence ? `Silenced${isWindow ? ` with all alerts of ${app}` : ""} until ${shortMomentNear(now, silence.until_ms)}${attribution(silence)}` : "");
     setText(this.#origin, originOf(alert, now));
     this.#tools.show(app || zone ? linksFor({ app, zone }) : []);
     this.#events.href = linkTo({ changes: "", until: alert.since_ms });
 
     const denial = alertDenial(alert);
     showAction(this.#acknowledge, acknowledgment ? "Unacknowledge" : severity === "info" ? "" : "Acknowledge", denial);
-    showAction(this.#toggleSilence, silence ? "Unsilence" : "Silence", denial);
+    showAction(this.#toggleSilence, isWindow ? "" : silence ? "Unsilence" : "Silence", denial);
     showAction(this.#clear, clearLabel(alert), denial);
     showAction(this.#changeInstances, instanceAction(alert)[1], denial);
     this.#dismiss.setAttribute("aria-label", `Dismiss: ${summary}`);

@@ -73,13 +73,19 @@ function tell(notice, text) {
   setText(notice.firstElementChild, text);
 }
 
-/** `state` is the node's last one, or null if there was none. */
+/** `state` is the node's last one, or null if there was none. Returns whether the loss is new. */
 export function lost(state) {
-  if (isLost) return;
+  if (isLost) return false;
   isLost = true;
   // Nothing is known of any node.
   setText(byId("health-text"), "Cluster");
   const asOf = state === null ? "" : ` Showing data as of ${momentNear(Date.now(), state.now_ms)}.`;
   const rest = [`${asOf} Retrying every few seconds.`, ...(state === null ? [] : lookElsewhere(state))];
   show("lost", "connection lost", "Connection to this node lost.", rest);
+  return true;
+}
+
+export function rejected() {
+  isLost = true;
+  show("lost", "signed out", "Authentication failed.", [" Your password may have changed. Reload the page to sign in."]);
 }

@@ -11,7 +11,9 @@ import { count, shortened, span } from "./format.js";
  */
 
 /** Alerts, missed heartbeats and expiries keep their own rows, so that a deployment cannot hide them. */
-const ROUTINE_KINDS = ["registered", "cancelled", "status", "taken_out", "drained", "put_back", "heartbeats_resumed"];
+const ROUTINE_KINDS = ["registered", "cancelled", "heartbeats_resumed"];
+/** These are routine only for an instance that starts, or that has since been replaced. */
+const STATUS_KINDS = ["status", "taken_out", "drained", "put_back"];
 /** After a failure, each new instance's first heartbeat is an event, which can follow the end of the deployment. */
 const FIRST_HEARTBEAT_MS = 60_000;
 const STATE_LABELS = { in_progress: "deploying", complete: "deployed", incomplete: "partly deployed" };
@@ -23,7 +25,10 @@ export const deploymentKey = ({ app, started_ms: started, to_version: version })
 export const isInProgress = ({ state }) => state === "in_progress";
 
 /** @param {Deployment} deployment */
-export const describeState = ({ state, ready }) => (state === "incomplete" && ready === 0 ? "not deployed" : (STATE_LABELS[state] ?? state));
+export function describeState({ state, ready, total }) {
+  if (state === "incomplete" && ready === total) return "deployed beside the old version";
+  return state === "incomplete" && ready === 0 ? "not deployed" : (STATE_LABELS[state] ?? state);
+}
 
 /** @type {(deployment: Deployment, now: number) => string} */
 export function describeProgress(deployment, now) {
@@ -34,10 +39,15 @@ export function describeProgress(deployment, now) {
 
 /**
  * One deployment for each application of the row, or none unless they explain all of it.
- * @type {(event: EventRow, deployments: Deployment[]) => Deployment[]}
+ * Call it for the newest row first, because it collects the `replaced` instances.
+ * @type {(event: EventRow, deployments: Deployment[], replaced: Set<string>) => Deployment[]}
  */
-export function deploymentsOf(event, deployments) {
-  const isRoutine = ROUTINE_KINDS.includes(event.kind) || event.fields?.some(({ name }) => name === "version");
+export function deploymentsOf(event, deployments, replaced) {
+  const keys = event.ids.map((id) => `${event.app} ${id}`);
+  const hasNewVersion = event.fields?.some(({ name }) => name === "version");
+  const isExplained = (event.kind === "status" && event.status?.[0] === "STARTING" && event.status[1] === "UP") || keys.every((key) => replaced.has(key));
+  const isRoutine = ROUTINE_KINDS.includes(event.kind) || hasNewVersion || (STATUS_KINDS.includes(event.kind) && isExplained);
+  if (hasNewVersion || event.kind === "cancelled") for (const key of keys) replaced.add(key);
   if (!isRoutine || event.reason !== null || event.repeats) return [];
   const end = event.at_ms - (event.kind === "heartbeats_resumed" ? FIRST_HEARTBEAT_MS : 0);
   const covering = deployments.filter((deployment) => event.first_ms >= deployment.started_ms && (isInProgress(deployment) || end <= deployment.updated_ms));

@@ -1,7 +1,7 @@
 // Drains instances, and shows which clients have yet to fetch the change.
 
 import { plural, span } from "./format.js";
-import { MAYBE_WRITTEN, each, presentOverride, reasonOf } from "./override.js";
+import { MAYBE_WRITTEN, reasonOf } from "./override.js";
 import { Progress } from "./progress.js";
 
 const PATIENCE_MS = 30_000;
@@ -9,7 +9,6 @@ const PATIENCE_MS = 30_000;
 const AT_ONCE = 2;
 /** The time in which other tabs say how many drains they follow. */
 const OTHERS_ANSWER_MS = 100;
-const OUT = "OUT_OF_SERVICE";
 
 let running = 0;
 let runningElsewhere = 0;
@@ -32,16 +31,14 @@ export const bodyOf = (instances, reason) =>
   JSON.stringify({ instances: instances.map(({ app, id }) => ({ app, id })), ...(reason ? { reason } : {}) });
 
 /**
- * Begins a drain. Returns the reason if that fails, and else null. `onBegin` gets the bar that shows its progress, and the
- * changes that undo it; `onEnd` is called when it is over.
+ * Begins a drain. Returns the reason if that fails, and else null. `onBegin` gets the bar that shows its progress;
+ * `onEnd` is called when it is over.
  */
 export async function drain(instances, reason, { isWanted, onBegin, onEnd }) {
   running += 1;
   let body = null;
   try {
     if (await areTooMany()) return `A browser can watch at most ${AT_ONCE} drains. Wait for one to finish, or close its progress bar.`;
-    const { problem, changes } = await reversal(instances, isWanted);
-    if (problem !== undefined) return problem;
     if (!isWanted()) return null;
     const answer = await begin(instances, reason);
     if (!answer.ok) return answer.problem ?? await reasonOf(answer);
@@ -52,7 +49,7 @@ export async function drain(instances, reason, { isWanted, onBegin, onEnd }) {
     const lines = body.pipeThrough(new TextDecoderStream()).getReader();
     // The connection is free again for another drain. The instances stay out of service.
     progress.onClose(() => lines.cancel().catch(() => {}));
-    onBegin(progress, changes);
+    onBegin(progress);
     follow(lines, (line) => show(progress, what, line)).finally(() => {
       running -= 1;
       onEnd();
@@ -61,18 +58,6 @@ export async function drain(instances, reason, { isWanted, onBegin, onEnd }) {
   } finally {
     if (body === null) running -= 1;
   }
-}
-
-/** What has to be changed to undo a drain. Who was out of service before stays so. */
-async function reversal(instances, isWanted) {
-  const changes = [];
-  const problems = [];
-  await each(instances, () => isWanted() && problems.length === 0, async ({ app, id }) => {
-    const { problem, isGone = false, override } = await presentOverride({ app, id });
-    if (problem !== undefined && !(isGone && instances.length > 1)) problems.push(problem);
-    else if (problem === undefined && override !== OUT) changes.push({ app, id, to: override, from: OUT });
-  });
-  return { problem: problems[0], changes };
 }
 
 async function begin(instances, reason) {

@@ -209,8 +209,10 @@ export class EventFeed {
     const gaps = [...this.#olderGaps, ...(this.#newest?.gaps ?? [])];
     const deployments = [...(this.#newest?.deployments ?? []), ...this.#olderDeployments.values()];
     const now = Math.max(this.#now, this.#newest?.now_ms ?? 0);
-    this.#list.show(rows, gaps, deployments, now);
-    this.#deploymentList?.show(deployments, now);
+    // The node reports each deployment as it was at the end of the range.
+    const asOf = Math.min(now, this.#query?.until ?? now);
+    this.#list.show(rows, gaps, deployments, asOf);
+    this.#deploymentList?.show(asOf === now ? deployments : [], now);
     this.#parent.setAttribute("aria-busy", `${this.#newest === null}`);
     setText(this.#coverage, this.#describeCoverage(rows.length === 0, gaps));
     this.#loadOlder.hidden = !this.#isPaged || this.#cursor === null;

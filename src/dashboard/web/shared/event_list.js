@@ -74,9 +74,10 @@ export class EventList {
         items.set(`gap ${gap.from_ms} ${gap.cause}`, gap);
       }
     };
+    const replaced = new Set();
     for (const event of events) {
       addGapsAfter(event.at_ms);
-      const owners = deploymentsOf(event, deployments);
+      const owners = deploymentsOf(event, deployments, replaced);
       if (owners.length === 0) items.set(`${seqOf(event)}`, event);
       for (const deployment of owners) {
         const key = deploymentKey(deployment);
@@ -160,7 +161,7 @@ export class EventParts {
     setText(this.user, who ?? "");
     setText(this.reason, reason === null ? "" : ` “${reason}”`);
     if (spansApplications) {
-      this.#showNames(event.applications ?? [], applications, (name) => create("a", { href: linkTo({ app: name }) }, name));
+      this.#showNames(event.applications ?? [], applications, (name) => create("a", { href: linkTo({ app: name }) }, name), async () => event.applications ?? []);
     } else {
       // Collapsed repeats record only the first few instances.
       const total = event.repeats && event.instances > event.ids.length ? Infinity : event.instances;
@@ -211,7 +212,7 @@ export class EventParts {
       click.stopPropagation();
       const all = await loadAll().catch(() => []);
       if (all.length === 0) setText(link, `${rest} (loading failed; try again)`);
-      else if (this.#namesSignature === signature) this.names.replaceChildren(...linksOf(all));
+      else if (this.#namesSignature === signature) this.names.replaceChildren(...linksOf(all), total > all.length ? ` and ${count(total - all.length)} more` : "");
     });
     this.names.append(" ", link);
   }

@@ -28,6 +28,9 @@ const MEMBERSHIP_ACTIONS = new Map([
 /** @param {import("./history.js").FieldDiff[]} fields */
 export const describeFields = (fields) => fields.map((field) => `${field.name}: ${field.former ?? "–"} → ${field.new ?? "–"}`).join(", ");
 
+/** @param {string} key An alert’s kind and subject, for an alert whose summary is not known. */
+export const describeKey = (key) => key.replace(/^(\S+) (.*)$/s, (_, kind, subject) => `${subject}: ${kind === "application" ? "availability" : kind.replaceAll("_", " ")}`);
+
 /** @param {EventRow} event */
 export const isAlertEnd = ({ kind, action }) => kind === "alert" && (action === "resolved" || action === "dropped");
 
@@ -59,7 +62,7 @@ export const EVENT_KINDS = {
   alert: { label: "Alerts", describe: describeAlertTransition },
   alert_action: { label: "Acknowledgments and silences", describe: describeAlertAction },
   overdue: { label: "Missing heartbeats", describe: (event) => `missing heartbeats${lastHeartbeat(event)}` },
-  heartbeats_resumed: { label: "Heartbeats resumed", describe: () => "resumed heartbeats" },
+  heartbeats_resumed: { label: "Heartbeats resumed", describe: ({ action }) => (action === "first" ? "sent a first heartbeat" : "resumed heartbeats") },
   expired: { label: "Expired or crashed", describe: (event) => `${isCrash(event.kind, event.reason) ? "crashed" : "expired"}${lastHeartbeat(event)}` },
   cancelled: { label: "Deregistered", describe: () => "deregistered" },
   registered: { label: "Registered", describe: describeRegistration },
@@ -102,7 +105,7 @@ function describeElection({ node_id: node }) {
 function describeAlertTransition(event) {
   const { action = "", alert, at_ms: at } = event;
   const transition = ALERT_ACTIONS.get(action) ?? `alert ${action}`;
-  const subject = alert?.summary ?? alert?.key ?? "";
+  const subject = alert?.summary ?? describeKey(alert?.key ?? "");
   if (isAlertEnd(event)) return `${transition}${alert?.since_ms ? ` after ${span(at - alert.since_ms)}` : ""}: ${subject}`;
   return `${transition}${alert?.severity ? ` (${alert.severity})` : ""}: ${subject}`;
 }
@@ -112,7 +115,7 @@ function describeAlertAction({ action = "", alert }) {
   if (!alert) return action === "cleared" ? "alerts and expired instances cleared" : action;
   const verb = ALERT_ACTIONS.get(action) ?? action;
   const isForAllAlerts = alert.key.startsWith("all ");
-  const subject = isForAllAlerts ? "all alerts" : `alert “${alert.summary ?? alert.key}”`;
+  const subject = isForAllAlerts ? "all alerts" : `alert “${alert.summary ?? describeKey(alert.key)}”`;
   return isForAllAlerts && action !== "silence_expired" ? `${subject} ${verb}` : `${verb} ${subject}`;
 }
 

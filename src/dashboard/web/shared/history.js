@@ -82,7 +82,7 @@ import { moment } from "./format.js";
  * @property {Record<string, number>} [awaiting_heartbeat]
  * @property {(number | null)[]} [healthy_trend]
  * @property {string | null} not_ready
- * @property {{nodes: object}} cluster
+ * @property {{nodes: object, last_contact_ms: number}} cluster
  * @property {{quorum_lost: boolean, unavailable: object, fault_tolerance: number | null}} cluster_summary
  */
 

@@ -12,7 +12,6 @@ const LIST = [
   ["x", "Select"],
   ["o, d, b", "Take out of service, drain, return to service"],
   ["c", "Copy a link to this page"],
-  ["u", "Undo"],
   ["?", "Show keyboard shortcuts"],
 ];
 const VIEWS = { n: "#", a: "#alerts", i: "#instances", c: "#changes", k: "#cluster" };

@@ -15,7 +15,7 @@ const ANSWERS = {
 export const MAYBE_WRITTEN = "The node did not respond. The write may have been applied.";
 
 /** Why the node refuses a change. */
-export const refusal = (status) => ANSWERS[status] ?? `The node responded with ${status}.`;
+const refusal = (status) => ANSWERS[status] ?? `The node responded with ${status}.`;
 
 /** The node's own explanation of a rejected request, if it gave one. */
 export async function reasonOf(answer) {
@@ -40,44 +40,27 @@ export async function send(method, path, body) {
   }
 }
 
-export const pathOf = ({ app, id }) => `eureka/apps/${encodeURIComponent(app)}/${encodeURIComponent(id)}`;
+const pathOf = ({ app, id }) => `eureka/apps/${encodeURIComponent(app)}/${encodeURIComponent(id)}`;
 
-/** The request that sets the override of an instance for its `duration` or indefinitely, or removes it if `to` is null. */
+/** The request that sets the override `to` for the instance's `duration` or indefinitely. Null removes it, and GONE the instance. */
 export function requestFor(instance, to, reason) {
-  const query = `${new URLSearchParams({ ...(to === null ? {} : { value: to, until: instance.duration || "removed" }), ...(instance.keepsMinimum ? { keep_minimum: "yes" } : {}), ...(reason ? { reason } : {}) })}`;
-  return { method: to === null ? "DELETE" : "PUT", path: `${pathOf(instance)}/status${query && `?${query}`}` };
+  const isRemoval = to === null || to === "GONE";
+  const query = `${new URLSearchParams({ ...(isRemoval ? {} : { value: to, until: instance.duration || "removed" }), ...(instance.keepsMinimum && !isRemoval ? { keep_minimum: "yes" } : {}), ...(reason ? { reason } : {}) })}`;
+  return { method: isRemoval ? "DELETE" : "PUT", path: `${pathOf(instance)}${to === "GONE" ? "" : "/status"}${query && `?${query}`}` };
 }
 
-/** The override that an instance has now, null for none, or the `problem`. Since it was listed, somebody may have changed it. */
-export async function presentOverride(instance) {
-  try {
-    const answer = await fetch(pathOf(instance), { headers: { Accept: "application/json" }, signal: AbortSignal.timeout(PATIENCE_MS) });
-    if (answer.status === 503) return { problem: "The node is busy. Nothing was changed." };
-    if (!answer.ok) return { problem: refusal(answer.status), isGone: answer.status === 404 };
-    const { overriddenStatus: override } = (await answer.json()).instance;
-    return { override: override === "UNKNOWN" ? null : override };
-  } catch {
-    return { problem: "The node did not respond. Nothing was changed." };
-  }
-}
-
-/**
- * Gives an instance the override `to`, null for none. With `from`, an override that somebody has set since stays. Returns the
- * `problem` if there is one, the `former` override if it was changed or may have been, or whether it `isSo` already. `wanted`
- * remembers the former override if the outcome is unknown: whoever tries again has changed it, if it is so by then.
- */
+/** Makes one change. Returns the `problem` if there is one, and the `status` of an instance whose override was removed. */
 export async function change(wanted, reason) {
-  const { to, from } = wanted;
-  const { problem, override: former } = await presentOverride(wanted);
-  if (problem !== undefined) return { problem };
-  if (former === to) return "former" in wanted ? { former: wanted.former } : { isSo: true };
-  if (from !== undefined && former !== from) return { isSo: false };
-  const { method, path } = requestFor(wanted, to, reason);
-  const answer = await fetch(path, { method, signal: AbortSignal.timeout(PATIENCE_MS) }).catch(() => null);
-  if (answer?.ok) return { former };
-  if (answer !== null && answer.status < 500) return { problem: await reasonOf(answer) };
-  wanted.former = former;
-  return { problem: answer === null ? MAYBE_WRITTEN : refusal(answer.status), former };
+  const { method, path } = requestFor(wanted, wanted.to, reason);
+  const problem = await send(method, path);
+  if (problem !== null) return { problem };
+  if (wanted.to !== null) return {};
+  try {
+    const answer = await fetch(pathOf(wanted), { headers: { Accept: "application/json" }, signal: AbortSignal.timeout(PATIENCE_MS) });
+    return { status: answer.status === 404 ? "not registered" : (await answer.json()).instance.status };
+  } catch {
+    return { problem: "The override was removed, but the node did not report the new status." };
+  }
 }
 
 /** Calls `work` for each item, some at the same time, as long as `isWanted`. */

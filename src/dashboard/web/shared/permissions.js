@@ -32,6 +32,11 @@ export function setNodeState({ cluster, cluster_summary: summary }) {
   else clusterBlocker = cluster.leader_id === null ? NO_LEADER : "";
 }
 
+/** @param {string} reason Applies until the node sends its state again. */
+export function block(reason) {
+  clusterBlocker = reason;
+}
+
 /**
  * Why the viewer cannot change all of these, or an empty string.
  * @param {{app: string}[]} targets Instances or applications.

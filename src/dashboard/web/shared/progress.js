@@ -1,4 +1,4 @@
-// What the actions have done so far: a bar for each, with a button that undoes it.
+// What the actions have done so far: a bar for each, with a button for the opposite action.
 
 import { announce, byId, element, setText } from "./elements.js";
 

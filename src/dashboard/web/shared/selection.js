@@ -9,8 +9,6 @@ import { Progress } from "./progress.js";
 const MOST = 10_000;
 const PAGE = 200;
 const PATIENCE_MS = 10_000;
-/** The instances of more applications are read by their zones, which takes fewer requests. */
-const MOST_APPLICATIONS = 20;
 /** If reading takes longer, the page says what it does. */
 const SLOW_MS = 300;
 
@@ -88,11 +86,12 @@ export function add(instances) {
   changed();
 }
 
-/** Takes over what the node now says of the selected ones among these instances, which are those of the present list. */
-export function renew(instances) {
+/** Takes over what the node now says of the selected ones among these instances, which are those of the present list, or all of it. */
+export function renew({ instances, matched }) {
   listed = new Set(instances.map(keyOf));
   if (selected.size === 0) return;
   for (const instance of instances.filter(has)) selected.set(keyOf(instance), instance);
+  if (matched === instances.length && list().some((instance) => !listed.has(keyOf(instance)))) retain(instances);
   setText(staying, remaining(list()));
 }
 
@@ -108,19 +107,15 @@ export function retain(instances) {
   changed();
 }
 
-/** The selected instances as they are now; null if they cannot be read, or if nobody wants to wait for it. */
-export async function present() {
-  const old = list().filter((instance) => !listed.has(keyOf(instance)));
-  if (old.length > 0) {
-    const apps = new Set(old.map(({ app }) => app));
-    const zones = new Set(old.map(({ zone }) => zone ?? ""));
-    const found = await read(apps.size <= MOST_APPLICATIONS ? [...apps].map((app) => ({ app })) : [...zones].map((zone) => ({ zone })), has);
+/** The selected instances as they are now, among those with these parameters; null if they cannot be read, or nobody waits for it. */
+export async function present(filters) {
+  if (list().some((instance) => !listed.has(keyOf(instance)))) {
+    const found = await matching(filters, has, Infinity);
     if (found === null) return null;
-    const now = new Map(found.map((instance) => [keyOf(instance), instance]));
-    for (const one of old.filter(has)) selected.set(keyOf(one), now.get(keyOf(one)) ?? { ...one, standing: "GONE" });
-    setText(staying, remaining(list()));
+    selected.clear();
+    add(found);
   }
-  return selected.size > 0 ? list() : null;
+  return list();
 }
 
 /** Selects all instances with these parameters, also those that are not on the screen. */
@@ -133,10 +128,7 @@ export async function selectMatching(filters) {
  * All instances with these parameters that are wanted. Null if the node does not answer, which a bar says then, or if somebody
  * does not want to wait for it.
  */
-export const matching = (filters, isWanted) => read([filters], isWanted, MOST);
-
-/** Reads the instances of several queries, each of which may have `most` at most. */
-async function read(queries, isWanted = () => true, most = Infinity) {
+export async function matching(filters, isWanted = () => true, most = MOST) {
   let progress = null;
   let isClosed = false;
   const sign = setTimeout(() => {
@@ -146,12 +138,10 @@ async function read(queries, isWanted = () => true, most = Infinity) {
   }, SLOW_MS);
   const found = [];
   try {
-    for (const query of queries) {
-      for await (const { instances, matched } of pages(query)) {
-        if (isClosed) return null;
-        if (matched > most) throw new Error(`more than ${count(most)} match`);
-        found.push(...instances.filter(isWanted));
-      }
+    for await (const { instances, matched } of pages(filters)) {
+      if (isClosed) return null;
+      if (matched > most) throw new Error(`more than ${count(most)} match`);
+      found.push(...instances.filter(isWanted));
     }
     progress?.close();
     return found;

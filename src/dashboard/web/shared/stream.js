@@ -11,7 +11,8 @@ export class Stream {
   #silence = 0;
   #again = 0;
 
-  /** `received` is called with the name and the data of each event, `lost` when none came for a while, `rejected` on an error response. */
+  /** `received` is called with the name and the data of each event, `lost` when none came for a while, `rejected` on an error
+   * response. That returns whether to give up, because a rejected password stays wrong. */
   constructor(received, lost, rejected) {
     this.#received = received;
     this.#lost = lost;
@@ -30,10 +31,10 @@ export class Stream {
       this.#source.addEventListener(name, (event) => this.#hear(name, event.data));
     }
     // The browser does not try again by itself after an answer that is not an event stream.
-    this.#source.onerror = () => {
+    this.#source.onerror = async () => {
       if (this.#source?.readyState !== EventSource.CLOSED) return;
-      this.#rejected();
-      this.#openLater();
+      if (await this.#rejected()) this.#close();
+      else this.#openLater();
     };
     this.#listen();
   }

@@ -32,6 +32,8 @@ impl Target {
 pub(super) enum TargetError {
     #[error("no alert has the key {0:?}; rs-registry get alerts lists the keys")]
     UnknownKey(String),
+    #[error("the silence {0} has ended, or has another key; rs-registry get alerts lists the silences")]
+    UnknownSilence(i64),
     #[error("application {0} not found; rs-registry get apps lists the names")]
     UnknownApplication(AppName),
     #[error(
@@ -59,10 +61,29 @@ pub(super) fn resolve(
         AlertUpdate::Acknowledge { who: None } => {
             targets.extend(firing.iter().filter_map(|alert| legacy_record(evaluation, alert)));
         }
-        AlertUpdate::Silence { .. } if firing.is_empty() || is_maintenance(evaluation, key) => {
+        // The alert may have ended since the operator saw it.
+        AlertUpdate::Silence { max_severity: Some(_), .. } if firing.is_empty() => {
+            let recorded = evaluation.record(key).and_then(|record| record.notification.as_ref());
+            let named = named_application(key).filter(|app| is_known(app.as_str()));
+            targets.extend(
+                recorded
+                    .map(|last| Target::new(key, last.application(), None))
+                    .or_else(|| Some(Target::new(key, Some(named?.as_str()), None))),
+            );
+        }
+        AlertUpdate::Silence { max_severity: None, .. }
+            if firing.is_empty() || is_maintenance(evaluation, key) =>
+        {
             targets = Vec::from_iter(silence_without_alert(evaluation, key, is_known)?);
         }
-        AlertUpdate::Unsilence => {
+        AlertUpdate::Unsilence { id: Some(id) } => {
+            let record = evaluation
+                .record(key)
+                .filter(|record| record.silences.iter().any(|silence| silence.since_ms == *id));
+            let record = record.ok_or(TargetError::UnknownSilence(*id))?;
+            targets = vec![Target::new(key, record.application.as_deref(), None)];
+        }
+        AlertUpdate::Unsilence { id: None } => {
             if firing.is_empty() {
                 targets.extend(stored_silence(evaluation, key));
             }
@@ -109,7 +130,7 @@ fn named_application(key: &str) -> Option<AppName> {
 
 fn stored_silence(evaluation: &Evaluation, key: &str) -> Option<Target> {
     let record = evaluation.record(key)?;
-    Some(Target::new(key, record.application.as_deref(), record.silence.as_ref()?.max_severity))
+    Some(Target::new(key, record.application.as_deref(), record.silences.last()?.max_severity))
 }
 
 fn silence_without_alert(

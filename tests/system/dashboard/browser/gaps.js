@@ -44,7 +44,7 @@ await browse(async (page) => {
   await seen(page, "#changes .coverage", "No events match these filters.");
 
   const row = { at_ms: GAP.to_ms, first_ms: GAP.from_ms, app: null, who: null, reason: null, ids: [], instances: 0, application_count: 0 };
-  overrides = { changes: [{ ...row, seq: 2, kind: "leader" }, { ...row, seq: 1, kind: "expired", app: "LOOP", repeats: 40 }] };
+  overrides = { changes: [{ ...row, exact_seq: "2", kind: "leader" }, { ...row, exact_seq: "1", kind: "expired", app: "LOOP", repeats: 40 }] };
   await go(page, "#changes");
   for (const text of ["A new leader was elected", "LOOPexpired, 40 times since "]) await seen(page, "#changes-lines", text);
 

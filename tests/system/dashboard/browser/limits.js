@@ -28,9 +28,11 @@ await browse(async (page) => {
 
   // The oldest outage is beyond the limit.
   assert.ok(!(await request("GET", "api/alerts")).alerts.some(({ subject }) => subject === "APP-0"));
+  await go(page, "#instances");
+  await seen(page, "#zone option:disabled", "and 3 more");
   await go(page, "#app=APP-0");
   await seen(page, "#application-alerts", "APP-0 has no healthy instances");
-  await seen(page, "#zone option:disabled", "and 3 more");
+  await page.waitForFunction(() => document.querySelectorAll("#zone option").length === 2);
   await openInstance(page, "i-0");
   await seen(page, "#detail section", "and 4 more.");
 });

@@ -18,6 +18,15 @@ async function press(page, ...keys) {
   for (const key of keys) await page.keyboard.press(key);
 }
 
+async function returnFromBar(page, result) {
+  await page.focus("#progress > :last-child button");
+  await press(page, "Enter");
+  await tabTo(page, "Return to service");
+  await press(page, "Enter");
+  await seen(page, "#progress", result);
+  await page.waitForSelector("#confirm:not([open])");
+}
+
 await browse(async (page) => {
   await seen(page, "#connection", "live");
   await press(page, "/");
@@ -55,7 +64,7 @@ await browse(async (page) => {
   await press(page, "Escape");
   await seen(page, "#rows .status", "Up");
 
-  // Two at once, and undone.
+  // Two at once, and back.
   await go(page, "#app=BILLING");
   await seen(page, "#matched", "3 of 18");
   await press(page, "j", "x", "j", "x");
@@ -65,18 +74,7 @@ await browse(async (page) => {
   await press(page, "Enter");
   await seen(page, "#progress", "2 are out of service.");
   await page.waitForSelector("#confirm:not([open])");
-  await press(page, "u");
-  await seen(page, "#progress", "2 are back in service.");
-  // A bar says no more what is not so any more.
-  await press(page, "o");
-  await tabTo(page, "Take out of service");
-  await press(page, "Enter");
-  await seen(page, "#progress", "billing-2.shop.internal:8080 is out of service.");
-  await seen(page, "#progress", "billing-1.shop.internal:8080 is back in service.");
-  assert.ok(!(await page.$eval("#progress", (bars) => bars.textContent)).includes("2 are back in service."));
-  await page.waitForSelector("#confirm:not([open])");
-  await press(page, "u");
-  await seen(page, "#progress", "billing-2.shop.internal:8080 is back in service.");
+  await returnFromBar(page, "2 are back in service.");
 
   // A drain shows its progress. The last one that is up needs its name.
   await go(page, "#app=INVENTORY");
@@ -91,8 +89,7 @@ await browse(async (page) => {
   await press(page, "Enter");
   await seen(page, "#progress", "for client-side caches");
   await picture(page, "drain");
-  await press(page, "u");
-  await seen(page, "#progress", "inventory-1.shop.internal:8080 is back in service.");
+  await returnFromBar(page, "inventory-1.shop.internal:8080 is back in service.");
 
   // Without the override the instance has the status of its client, which is not UP.
   const sick = ["INVENTORY", "inventory-2.shop.internal:8080"];

@@ -48,7 +48,7 @@ await browse(async (page) => {
 
   await openInstance(page, "BILLING-1");
   await seen(page, "#detail-denial", DENIED[1]);
-  assert.deepEqual(await statesOf(page, "#detail .actions button"), [DENIED, DENIED]);
+  assert.deepEqual(await statesOf(page, "#detail .actions button"), [DENIED, DENIED, DENIED]);
   await page.keyboard.press("ArrowDown");
   await seen(page, "#detail dd", "SHOP-CART-1");
   await page.click("#detail .actions button");

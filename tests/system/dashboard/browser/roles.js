@@ -50,7 +50,7 @@ await browse(async (page) => {
   await openInstance(page, "i-1");
   await seen(page, "#detail dd", "host.local");
   const buttons = await page.$$eval(".actions button", (all) => all.map((button) => [button.disabled, button.title]));
-  assert.deepEqual(buttons, [[true, "Requires the write role."]]);
+  assert.deepEqual(buttons, Array(4).fill([true, "Requires the write role."]));
   const status = await page.evaluate(async () => {
     const answer = await fetch("/eureka/apps/ROLES/i-1/status", { method: "DELETE" });
     return answer.status;

@@ -210,6 +210,7 @@ fn describe(ChangeRow { kind, details, reason, .. }: &ChangeRow) -> String {
             format!("registered{}{}", version.unwrap_or_default(), status.unwrap_or_default())
         }
         (ChangeKind::Overdue, _) => "missing heartbeats".to_owned(),
+        (ChangeKind::HeartbeatsResumed, _) if action == "first" => "first heartbeat".to_owned(),
         (ChangeKind::HeartbeatsResumed, _) => "heartbeats resumed".to_owned(),
         (ChangeKind::QuorumRestored, _) => "quorum restored".to_owned(),
         (ChangeKind::RegisteredAgain, _) => "registered again".to_owned(),

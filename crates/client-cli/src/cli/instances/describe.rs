@@ -256,6 +256,8 @@ fn describe_event(event: &InstanceEvent) -> String {
     let what = match (event.what.as_str(), &diff.status, &diff.overridden) {
         ("expired", ..) => describe_expiry(event.reason.as_deref()).to_owned(),
         ("cancelled", ..) => "deregistered".to_owned(),
+        ("drained", ..) => "drained".to_owned(),
+        ("drain_failed", ..) => "not confirmed".to_owned(),
         (_, Some((old, new)), _) if old != new => format!("{old} -> {new}"),
         (_, _, Some((old, Some(new)))) if old.as_ref() != Some(new) => format!("override {new}"),
         (_, _, Some((Some(_), None))) => "override removed".to_owned(),

@@ -189,8 +189,8 @@ fn ending_an_alert_clears_the_acknowledgment_but_keeps_the_silence() {
     );
     apply(&mut registry, &update("key", AlertUpdate::End { resolution: None }));
     let record = registry.health().alerts["key"].clone();
-    assert!(record.notification.is_none() && record.acknowledgment.is_none() && record.silence.is_some());
-    apply(&mut registry, &update("key", AlertUpdate::Unsilence));
+    assert!(record.notification.is_none() && record.acknowledgment.is_none() && !record.silences.is_empty());
+    apply(&mut registry, &update("key", AlertUpdate::Unsilence { id: None }));
     assert!(registry.health().alerts.is_empty());
 }
 
@@ -210,7 +210,7 @@ fn severity_limit_and_escalation_rule_apply_from_format_8() {
         apply(&mut registry, &update("key", AlertUpdate::Fire(notification(Severity::Critical))));
         let record = registry.health().alerts["key"].clone();
         assert_eq!(record.acknowledgment.is_none(), applies);
-        assert_eq!(record.silence.as_ref().unwrap().max_severity, max_severity.filter(|_| applies));
+        assert_eq!(record.silences[0].max_severity, max_severity.filter(|_| applies));
     }
 }
 

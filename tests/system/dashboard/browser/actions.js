@@ -1,4 +1,4 @@
-// Undo takes back what an action has changed, and nothing else. Cancel stops what was not sent yet.
+// A result offers the opposite action for what was changed, and nothing else. Cancel stops what was not sent yet.
 
 import assert from "node:assert/strict";
 import { alert, browse, given, go, hear, openInstance, picture, scrollAndClick, seen, showInfo } from "./browse.js";
@@ -32,14 +32,6 @@ const toggle = (page, ids) =>
 
 const isClosed = (page, dialog) => page.waitForSelector(`${dialog}:not([open])`);
 
-async function takeOut(page, one) {
-  await toggle(page, [one]);
-  await click(page, "#selection", "Take out of service");
-  await click(page, "#confirm", "Take out of service");
-  await seen(page, "#progress", `${one} is out of service.`);
-  await isClosed(page, "#confirm");
-}
-
 async function putBackChangesOnlyOverrides(page) {
   const held = id("billing", 2);
   await colleagueTakesOut(page, "BILLING", held);
@@ -53,46 +45,18 @@ async function putBackChangesOnlyOverrides(page) {
   await click(page, "#confirm", "Return to service");
   await seen(page, "#progress", `${held} is back in service.`);
   assert.deepEqual(await overridden(page, "BILLING"), []);
-  await click(page, "#progress", "Undo");
-  await seen(page, "#progress", `${held} is out of service.`);
+  await isClosed(page, "#confirm");
+  await reverse(page, "Take out of service", `${held} is out of service.`);
   assert.deepEqual(await overridden(page, "BILLING"), [held]);
 }
 
-async function undoLeavesAColleaguesOverride(page) {
-  await go(page, "#app=ORDERS");
-  await seen(page, "#rows a", "orders-6");
-  await toggle(page, [1, 2, 3].map((number) => id("orders", number)));
-  await click(page, "#selection", "Take out of service");
-  await colleagueTakesOut(page, "ORDERS", id("orders", 2));
-  await click(page, "#confirm", "Take out of service");
-  await seen(page, "#progress", "2 are out of service.1 was already out of service");
+/** Confirms the opposite action of the last bar. */
+async function reverse(page, action, result) {
+  await click(page, "#progress", `${action}…`);
+  await page.waitForSelector("#confirm[open]");
+  await click(page, "#confirm", action);
+  await seen(page, "#progress", result);
   await isClosed(page, "#confirm");
-  await page.keyboard.press("u");
-  await seen(page, "#progress", "2 are back in service.");
-  assert.deepEqual(await overridden(page, "ORDERS"), [id("orders", 2)]);
-}
-
-async function theKeyUndoesOnceAndOnlyWhatIsShown(page, writes) {
-  await takeOut(page, id("orders", 4));
-  await takeOut(page, id("orders", 5));
-  await takeOut(page, id("orders", 6));
-  // The bar of the last one is closed, which keeps it.
-  await page.evaluate(() => document.querySelector("#progress > :last-child .close").click());
-  for (let repeated = 0; repeated < 4; repeated += 1) await page.keyboard.down("u");
-  await page.keyboard.up("u");
-  await seen(page, "#progress", `${id("orders", 5)} is back in service.`);
-  assert.deepEqual(await overridden(page, "ORDERS"), [2, 4, 6].map((number) => id("orders", number)));
-
-  writes.refused = true;
-  await page.keyboard.press("u");
-  await seen(page, "#progress", `${id("orders", 4)} is not back in service: The write may have been applied`);
-  writes.refused = false;
-  await page.keyboard.press("u");
-  await seen(page, "#progress", `${id("orders", 4)} is back in service.`);
-  const before = writes.sent;
-  await page.keyboard.press("u");
-  assert.deepEqual(await overridden(page, "ORDERS"), [2, 6].map((number) => id("orders", number)));
-  assert.equal(writes.sent, before);
 }
 
 async function cancelStopsTheRest(page, writes) {
@@ -120,61 +84,29 @@ async function cancelStopsTheRest(page, writes) {
   assert.equal((await overridden(page, "MANY")).length, AT_ONCE);
   await page.keyboard.press("Escape");
   await isClosed(page, "#confirm");
-  await page.keyboard.press("u");
-  await seen(page, "#progress", `${AT_ONCE} are back in service.`);
+  await reverse(page, "Return to service", `${AT_ONCE} are back in service.`);
   assert.deepEqual(await overridden(page, "MANY"), []);
   await click(page, "#selection", "×");
 }
 
-async function whatMayBeWrittenCanBeUndone(page, writes) {
-  const [one, ...others] = [1, 3, 4].map((number) => id("orders", number));
-  const before = await overridden(page, "ORDERS");
+async function unconfirmedWritesStaySelected(page, writes) {
+  const both = [3, 4].map((number) => id("orders", number));
   await go(page, "#app=ORDERS");
   await seen(page, "#rows a", "orders-6");
   writes.unconfirmed = true;
-  await toggle(page, [one]);
+  await toggle(page, both);
   await click(page, "#selection", "Take out of service");
   await click(page, "#confirm", "Take out of service");
-  await seen(page, "#confirm [role=alert]", "The write may have been applied");
-  await click(page, "#confirm", "Take out of service");
-  await seen(page, "#progress", `${one} is out of service.`);
-  await isClosed(page, "#confirm");
-  writes.unconfirmed = false;
-  await page.keyboard.press("u");
-  await seen(page, "#progress", `${one} is back in service.`);
-
-  writes.unconfirmed = true;
-  await toggle(page, others);
-  await click(page, "#selection", "Take out of service");
-  await click(page, "#confirm", "Take out of service");
-  await seen(page, "#progress", "2 may be out of service.2 failed: The write may have been applied");
-  await seen(page, "#progress details li", `${others[1]} of ORDERS`);
+  await seen(page, "#progress", "2 failed: The write may have been applied");
+  await seen(page, "#progress details li", `${both[1]} of ORDERS`);
   await isClosed(page, "#confirm");
   await seen(page, "#selection", "2 selected");
-  assert.deepEqual(await overridden(page, "ORDERS"), [...before, ...others].sort());
+  assert.deepEqual(await overridden(page, "ORDERS"), both);
   writes.unconfirmed = false;
-  await page.keyboard.press("u");
+  await click(page, "#selection", "Return to service");
+  await click(page, "#confirm", "Return to service");
   await seen(page, "#progress", "2 are back in service.");
-  assert.deepEqual(await overridden(page, "ORDERS"), before);
-  await click(page, "#selection", "×");
-}
-
-async function whatIsNotOnTheScreenIsReadAgain(page) {
-  const both = [1, 2].map((number) => id("inventory", number));
-  await colleagueTakesOut(page, "INVENTORY", both[0]);
-  await go(page, "#app=INVENTORY");
-  await seen(page, "#rows a", "inventory-2");
-  await seen(page, "#rows .status", "Out of service");
-  await toggle(page, both);
-  await go(page, "#app=BILLING");
-  await seen(page, "#rows a", "billing-3");
-  await page.evaluate((path) => fetch(`${path}/status`, { method: "DELETE" }), `eureka/apps/INVENTORY/${both[0]}`);
-  await click(page, "#selection", "Take out of service");
-  await seen(page, "#confirm-text", "2 instances.");
-  await seen(page, "#confirm .failed", "INVENTORY will have no healthy instances.");
-  await page.keyboard.press("Escape");
   await isClosed(page, "#confirm");
-  await click(page, "#selection", "×");
 }
 
 async function aLateAnswerReplacesNoQuestion(page, reads) {
@@ -256,24 +188,20 @@ function read(request, { held }) {
 }
 
 await browse(async (page, browser) => {
-  const writes = { sent: 0, refused: false, unconfirmed: false, held: null };
+  const writes = { sent: 0, unconfirmed: false, held: null };
   const reads = { held: null };
   await page.setRequestInterception(true);
   page.on("request", (request) => {
     if (request.method() === "GET") return read(request, reads);
     writes.sent += 1;
-    if (writes.refused) return request.respond({ status: 503 });
     // As if the leader was lost right after the write.
     if (writes.unconfirmed) return fetch(request.url(), { method: request.method() }).then(() => request.respond({ status: 503 }));
     return writes.held ? writes.held.push(request) : request.continue();
   });
   await seen(page, "#connection", "live");
   await putBackChangesOnlyOverrides(page);
-  await undoLeavesAColleaguesOverride(page);
-  await theKeyUndoesOnceAndOnlyWhatIsShown(page, writes);
   await cancelStopsTheRest(page, writes);
-  await whatMayBeWrittenCanBeUndone(page, writes);
-  await whatIsNotOnTheScreenIsReadAgain(page);
+  await unconfirmedWritesStaySelected(page, writes);
   await aLateAnswerReplacesNoQuestion(page, reads);
   // The last step needs this alert, which takes longer to appear than the next drain takes to end.
   await go(page, "#");
