@@ -9,6 +9,7 @@ mod responder;
 mod server;
 #[cfg(test)]
 mod tests;
+mod udp;
 
 pub(crate) use responder::Responder;
 pub(crate) use server::{DnsService, DnsSockets, MAX_CONNECTIONS};

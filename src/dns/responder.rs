@@ -72,6 +72,8 @@ pub(crate) struct DnsResponse {
 struct Edns {
     version: u8,
     udp_payload_size: usize,
+    /// The DO bit, which a response repeats even without DNSSEC (RFC 3225).
+    dnssec_ok: bool,
     client_subnet: Option<ClientSubnet>,
 }
 
@@ -108,6 +110,7 @@ impl Responder {
     ) -> Option<DnsResponse> {
         let request = Message::from_slice(message).ok().filter(|request| !request.header().qr())?;
         let question = match request.sole_question() {
+            _ if opt_record_count(request) > 1 => return Some(error_response(request, Rcode::FORMERR)),
             Ok(question) if request.header().opcode() == Opcode::QUERY => question,
             Ok(_) => return Some(error_response(request, Rcode::NOTIMP)),
             Err(_) => return Some(error_response(request, Rcode::FORMERR)),
@@ -300,8 +303,25 @@ impl Edns {
         Some(Self {
             version: record.version(),
             udp_payload_size: record.udp_payload_size().into(),
+            dnssec_ok: record.dnssec_ok(),
             client_subnet: record.opt().client_subnet(),
         })
+    }
+
+    /// Appends the response's OPT record. `scope` is the ECS scope prefix length.
+    fn push_opt(&self, additional: &mut AdditionalBuilder<MessageBuffer>, scope: u8) {
+        let pushed = additional.opt(|opt| {
+            opt.set_udp_payload_size(MAX_QUERY_BYTES as u16);
+            opt.set_dnssec_ok(self.dnssec_ok);
+            if self.version > 0 {
+                opt.set_rcode(OptRcode::BADVERS);
+            }
+            match self.client_subnet {
+                Some(subnet) => opt.client_subnet(subnet.source_prefix_len(), scope, subnet.addr()),
+                None => Ok(()),
+            }
+        });
+        debug_assert!(pushed.is_ok(), "push cannot fail without a limit");
     }
 
     /// Size of the OPT record in the response.
@@ -348,17 +368,7 @@ impl<'m> ResponseBuilder<'m> {
     fn finish(&self, mut additional: AdditionalBuilder<MessageBuffer>, scope: u8) -> Vec<u8> {
         additional.clear_push_limit();
         if let Some(edns) = self.edns {
-            let pushed = additional.opt(|opt| {
-                opt.set_udp_payload_size(MAX_QUERY_BYTES as u16);
-                if edns.version > 0 {
-                    opt.set_rcode(OptRcode::BADVERS);
-                }
-                match edns.client_subnet {
-                    Some(subnet) => opt.client_subnet(subnet.source_prefix_len(), scope, subnet.addr()),
-                    None => Ok(()),
-                }
-            });
-            debug_assert!(pushed.is_ok(), "push cannot fail without a limit");
+            edns.push_opt(&mut additional, scope);
         }
         additional.finish().into_target()
     }
@@ -369,19 +379,11 @@ pub(crate) fn truncated_response(message: &[u8]) -> Option<Vec<u8>> {
     let request = Message::from_slice(message).ok()?;
     let mut answer = empty_message().start_error(request, Rcode::NOERROR);
     answer.header_mut().set_tc(true);
-    let mut additional = answer.additional();
-    if request.opt().is_some() {
-        let pushed = additional.opt(|opt| {
-            opt.set_udp_payload_size(MAX_QUERY_BYTES as u16);
-            Ok(())
-        });
-        pushed.ok()?;
-    }
-    let answer = additional.finish().into_target();
+    let answer = finish_empty(answer.additional(), request);
     (answer.len() <= message.len()).then_some(answer)
 }
 
-/// Builds a header-only error response.
+/// Builds an error response without a question.
 fn error_response(request: &Message<[u8]>, rcode: Rcode) -> DnsResponse {
     let mut builder = empty_message();
     let (header, request_header) = (builder.header_mut(), request.header());
@@ -390,8 +392,21 @@ fn error_response(request: &Message<[u8]>, rcode: Rcode) -> DnsResponse {
     header.set_opcode(request_header.opcode());
     header.set_rd(request_header.rd());
     header.set_rcode(rcode);
-    let message = builder.finish().into_target();
+    let message = finish_empty(builder.additional(), request);
     DnsResponse { message, question_type: DnsQueryType::Other, result: DnsResult::Malformed }
+}
+
+/// Every response to a query with an OPT record has one (RFC 6891, section 7).
+fn finish_empty(mut additional: AdditionalBuilder<MessageBuffer>, request: &Message<[u8]>) -> Vec<u8> {
+    if let Some(edns) = Edns::from_request(request) {
+        Edns { client_subnet: None, ..edns }.push_opt(&mut additional, 0);
+    }
+    additional.finish().into_target()
+}
+
+fn opt_record_count(request: &Message<[u8]>) -> usize {
+    let records = request.additional().into_iter().flatten().map_while(Result::ok);
+    records.filter(|record| record.rtype() == Rtype::OPT).count()
 }
 
 fn empty_message() -> MessageBuilder<MessageBuffer> {

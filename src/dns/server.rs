@@ -9,12 +9,13 @@ use std::time::Duration;
 use rs_registry_core::view::View;
 use rs_registry_support::metrics::{DnsResult, Metrics};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::responder::{MAX_QUERY_BYTES, QueryContext, Responder, Transport, truncated_response};
+use super::udp::ReplySocket;
 use crate::auth::RateLimiter;
 
 /// Maximum concurrent TCP connections. Further connections wait in the accept queue.
@@ -30,14 +31,14 @@ const ERROR_BACKOFF: Duration = Duration::from_millis(50);
 /// A UDP socket and a TCP listener bound to the same address.
 #[derive(Debug)]
 pub(crate) struct DnsSockets {
-    udp: UdpSocket,
+    udp: ReplySocket,
     tcp: TcpListener,
 }
 
 impl DnsSockets {
     pub(crate) async fn bind(address: SocketAddr) -> io::Result<Self> {
         let tcp = TcpListener::bind(address).await?;
-        let udp = UdpSocket::bind(tcp.local_addr()?).await?;
+        let udp = ReplySocket::bind(tcp.local_addr()?).await?;
         Ok(Self { udp, tcp })
     }
 
@@ -81,10 +82,10 @@ impl DnsService {
         Some(handle_query.message)
     }
 
-    async fn serve_udp(&self, socket: &UdpSocket) {
+    async fn serve_udp(&self, socket: &ReplySocket) {
         let mut message = [0; MAX_QUERY_BYTES];
         loop {
-            let (length, from) = match socket.recv_from(&mut message).await {
+            let (length, path) = match socket.receive(&mut message).await {
                 Ok(received) => received,
                 Err(error) => {
                     tracing::debug!(%error, "failed to receive DNS query");
@@ -92,9 +93,10 @@ impl DnsService {
                     continue;
                 }
             };
+            let from = path.client;
             let transport = Transport::Udp { max_bytes: max_udp_response_bytes(from.ip()) };
-            if let Some(handle_query) = self.handle_query(&message[..length], from.ip(), transport)
-                && let Err(error) = socket.send_to(&handle_query, from).await
+            if let Some(response) = self.handle_query(&message[..length], from.ip(), transport)
+                && let Err(error) = socket.reply(&response, &path).await
             {
                 tracing::debug!(%error, %from, "failed to send DNS response");
             }

@@ -371,3 +371,36 @@ fn rejects_malformed_and_non_query_messages() {
     message[2] = 0x80;
     assert_eq!(respond(&message), None, "responses should be ignored");
 }
+
+#[test]
+fn every_response_to_an_edns_query_has_one_opt_record_with_its_do_bit() {
+    let view = view_of(&[up("ORDERS", 1)]);
+    for (opcode, opt_records, rcode) in [
+        (Opcode::QUERY, 1, Rcode::NOERROR),
+        (Opcode::QUERY, 2, Rcode::FORMERR),
+        (Opcode::NOTIFY, 1, Rcode::NOTIMP),
+    ] {
+        for dnssec_ok in [false, true] {
+            let mut builder = MessageBuilder::new_vec().question();
+            builder.header_mut().set_opcode(opcode);
+            builder.push((Name::<Vec<u8>>::from_str("orders.eureka.internal").unwrap(), Rtype::A)).unwrap();
+            let mut builder = builder.additional();
+            for _ in 0..opt_records {
+                let pushed = builder.opt(|opt| {
+                    opt.set_dnssec_ok(dnssec_ok);
+                    Ok(())
+                });
+                pushed.unwrap();
+            }
+            let query = builder.finish();
+            let response =
+                responder(&[]).respond(&query, Some(&view), &query_context("10.1.1.1", UDP)).unwrap();
+            assert_eq!(decode(&response).rcode, rcode);
+            for message in [response.message, truncated_response(&query).unwrap()] {
+                let message = Message::from_octets(message).unwrap();
+                assert_eq!(message.header_counts().arcount(), 1, "{rcode}");
+                assert_eq!(message.opt().unwrap().dnssec_ok(), dnssec_ok, "{rcode}");
+            }
+        }
+    }
+}

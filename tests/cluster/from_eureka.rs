@@ -1,5 +1,7 @@
 //! `rs-registry config from-eureka`. Every password in the inputs contains `hunter2`.
 
+mod assumptions;
+
 use std::fs;
 use std::net::Ipv4Addr;
 use std::path::Path;

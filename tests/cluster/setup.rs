@@ -481,3 +481,17 @@ fn init_warns_about_the_files_that_a_new_node_lacks() {
     assert!(printed.contains("d/token, which does not exist"), "{printed}");
     assert_eq!(printed.matches("warning").count(), 1, "{printed}");
 }
+
+#[test]
+fn the_migration_guides_peers_can_be_appended_to_a_generated_file() {
+    let manual = include_str!("../../docs/install/migrate-side-by-side.md");
+    let peers = manual.split("```toml\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
+    let workspace = Workspace::with_cluster();
+    fs::write(workspace.path("a/node.toml"), workspace.read("a/node.toml") + peers).unwrap();
+    workspace
+        .ok("echo password >a/eureka.secret; cp operator/ca.pem a/eureka-ca.pem; $RS_REGISTRY init --renew");
+    workspace.ok("$RS_REGISTRY config check --settings-only --config a/node.toml");
+    workspace.prepare_root();
+    workspace.ok("$RS_REGISTRY install --root root a; test -f root/etc/rs-registry/eureka.secret");
+    assert_eq!(workspace.read("root/etc/rs-registry/node.toml").matches("[[eureka_peer]]").count(), 2);
+}

@@ -69,11 +69,8 @@ pub fn read_pid(file: &mut File) -> Option<u32> {
 
 /// Creates `dir` and any missing parents, and fsyncs the new directory entries.
 pub fn create_dir(dir: &Path) -> Result<(), DirError> {
-    let to_error = |cause| DirError::Io {
-        action: "cannot create data directory",
-        path: dir.to_owned(),
-        cause: explain_denial(cause, dir),
-    };
+    let to_error =
+        |action, cause| DirError::Io { action, path: dir.to_owned(), cause: explain_denial(cause, dir) };
     if dir.is_dir() {
         // A previous process may have crashed between creating the directory and syncing its parent. Ignore
         // errors: if we cannot open the parent, another user created the directory.
@@ -82,8 +79,9 @@ pub fn create_dir(dir: &Path) -> Result<(), DirError> {
     }
     let missing: Vec<&Path> =
         dir.ancestors().take_while(|dir| !is_empty_path(dir) && !dir.exists()).collect();
-    fs::create_dir_all(dir).map_err(to_error)?;
-    missing.into_iter().try_for_each(|created| sync_dir(parent(created))).map_err(to_error)
+    fs::create_dir_all(dir).map_err(|cause| to_error("cannot create data directory", cause))?;
+    let synced = missing.into_iter().try_for_each(|created| sync_dir(parent(created)));
+    synced.map_err(|cause| to_error("cannot sync the parent of data directory", cause))
 }
 
 fn parent(dir: &Path) -> &Path {
@@ -97,5 +95,23 @@ pub fn is_empty_path(path: &Path) -> bool {
 
 /// Fsyncs a directory so that file creations, renames and deletions in it survive power loss.
 pub fn sync_dir(dir: &Path) -> io::Result<()> {
-    File::open(dir)?.sync_all()
+    File::open(dir)?.sync_all().map_err(|cause| match cause.kind() {
+        kind @ (io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) => io::Error::new(
+            kind,
+            format!(
+                "the file system cannot sync a directory ({cause}), so a power loss could lose files; use a local \
+                 disk or a volume instead of a shared folder"
+            ),
+        ),
+        _ => cause,
+    })
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    #[test]
+    fn a_file_system_that_cannot_sync_is_named_as_the_cause() {
+        let error = super::sync_dir("/proc".as_ref()).unwrap_err().to_string();
+        assert!(error.starts_with("the file system cannot sync a directory"), "{error}");
+    }
 }

@@ -161,6 +161,16 @@ fn a_file_that_is_not_a_complete_dump_is_an_error() {
         (b"<applications><application>", "invalid XML"),
         (br#"{"status":401}"#, "missing applications field"),
         (b"\x1f\x8b\x08", "corrupt gzip"),
+        // `ConvertTo-Json` turns what lies below its depth into text.
+        (
+            br#"{"applications":{"application":["@{name=ORDERS; instance=System.Object[]}"]}}"#,
+            "not a registry dump",
+        ),
+        (br#"{"applications":{"application":[{"name":"ORDERS","instance":" "}]}}"#, "not a registry dump"),
+        (
+            br#"{"applications":{"application":[{"name":"ORDERS","instance":["@{instanceId=a; port=}"]}]}}"#,
+            "lists no valid instance",
+        ),
     ] {
         fs::write(&file, content).expect("a written file");
         let error = run_err(&["import", "--dry-run", "--from-file", &path]);

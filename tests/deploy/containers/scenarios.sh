@@ -8,8 +8,8 @@ set -euo pipefail
 root=$(realpath "$(dirname "$0")/../../..")
 # shellcheck source=tests/harness/manual.sh
 . "$root/tests/harness/manual.sh"
-all_scenarios=(single_node host_directory eureka_service three_tls_nodes volume_of_another_user node_directory_of_another_user
-    killed_container killed_spring_service)
+all_scenarios=(single_node host_directory eureka_service eureka_service_with_a_path three_tls_nodes volume_of_another_user
+    node_directory_of_another_user killed_container killed_spring_service)
 bin=$CONTAINERS_DIR/bin
 
 fail() {
@@ -89,6 +89,14 @@ eureka_service() {
 
     docker compose up --detach
     eventually is_registered orders-1 http://127.0.0.1:8761
+}
+
+eureka_service_with_a_path() {
+    build_image
+    block docker.md "Replace a Eureka service" 2 yaml >compose.yaml
+    docker compose up --wait
+    eventually register orders-1 http://127.0.0.1:8010/registry
+    docker compose run --rm --no-deps discovery get ORDERS orders-1 --urls http://eureka-server:8010/registry
 }
 
 address_of() {

@@ -74,6 +74,10 @@ fn dig_parses_every_response_type() {
         let text = dig(dns, query);
         assert!(text.contains(status), "{status}: {text}");
     }
+    for query in ["+dnssec", "+dnssec +opcode=notify"] {
+        let text = dig(dns, &format!("{query} orders.eureka.internal A"));
+        assert!(text.contains("EDNS: version: 0, flags: do;"), "{text}");
+    }
     until("the queries are counted in the metrics", || {
         let samples = MetricSamples::scrape(http);
         let refused = samples.value("rs_registry_dns_questions_total{type=\"A\",result=\"refused\"}");

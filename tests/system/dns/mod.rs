@@ -4,6 +4,7 @@
 //! `proxies::` to run one module.
 
 mod dig;
+mod load_balancer;
 mod proxies;
 mod resolvers;
 

@@ -2,7 +2,8 @@
 
 use std::net::SocketAddr;
 
-use rs_registry_testkit::{ChildProcess, TestDir, free_addr, until};
+use rs_registry_testkit::{ChildProcess, Document, TestDir, free_addr, until};
+use serde_json::json;
 
 use super::dig::short;
 use super::{node, register, start_server};
@@ -23,6 +24,13 @@ fn assert_resolver_forwards(start: impl FnOnce(SocketAddr, SocketAddr) -> (Child
     assert_eq!(services.len(), 40, "{services:?}");
     let target = services[0].split(' ').next_back().expect("a target");
     assert_eq!(short(resolver, target).len(), 1, "{target}");
+
+    let by_name = Document::new("LEGACY", "1")
+        .set("ipAddr", json!("old.example"))
+        .set("hostName", json!("old.example"));
+    assert_eq!(by_name.register().expect(cluster.addrs()[0]).status, 204);
+    let services = short(resolver, "_legacy._tcp.eureka.internal SRV");
+    assert!(matches!(&services[..], [only] if only.ends_with(" old.example.")), "{services:?}");
 
     let late = register(&cluster, "LATE", "1", ([10, 0, 1, 1], 8000).into());
     assert_eq!(short(resolver, "late.eureka.internal A"), ["10.0.1.1"]);

@@ -397,6 +397,13 @@ impl Dump {
             Err(unreadable) => reading.skipped.add_unreadable(unreadable),
         });
         decoded.map_err(|error| DumpError::NotARegistry(describe(error)))?;
+        if let Some((name, reason)) = reading.skipped.reasons().next()
+            && reading.listed.is_empty()
+        {
+            return Err(DumpError::NotARegistry(format!(
+                "it lists no valid instance, as after PowerShell's ConvertTo-Json; {name}: {reason}"
+            )));
+        }
         let sha256 = digest(&SHA256, &bytes).as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
         Ok(Self { path: path.to_owned(), reading, sha256 })
     }

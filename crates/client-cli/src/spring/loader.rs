@@ -10,13 +10,15 @@ use std::path::{Path, PathBuf};
 use rs_registry_support::input;
 
 use super::environment::{Document, Environment, SyntaxError};
-use super::{display_key, properties, yaml};
+use super::{assumption, display_key, properties, yaml};
 
 const ON_PROFILE: &str = "spring.config.activate.on-profile";
 const ON_CLOUD_PLATFORM: &str = "spring.config.activate.on-cloud-platform";
 const LEGACY_ON_PROFILE: &str = "spring.profiles";
 /// In ascending precedence.
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "properties"];
+/// Spring reads these without being asked to.
+const BASE_NAMES: [&str; 2] = ["application", "bootstrap"];
 const MAX_PROFILES: usize = 64;
 
 pub(crate) struct LoadedConfig {
@@ -104,10 +106,38 @@ pub(crate) fn load(
         let unknown = requested.iter().filter(|profile| !is_known(profile));
         warnings.extend(unknown.map(|profile| format!("no document or file matches --profile {profile:?}")));
     }
+    warnings.extend(paths.iter().flat_map(|path| file_assumptions(path, paths, &profiles)));
     warnings.sort();
     warnings.dedup();
     config.warnings = warnings;
     Ok(config)
+}
+
+/// Where Spring would select other files than `paths`, judging by `path` and its directory.
+fn file_assumptions(path: &Path, paths: &[PathBuf], profiles: &[String]) -> Vec<String> {
+    let base_files =
+        BASE_NAMES.iter().flat_map(|base| EXTENSIONS.map(|extension| format!("{base}.{extension}")));
+    let unread = base_files.filter(|name| {
+        path.with_file_name(name).is_file() && !paths.iter().any(|passed| passed.ends_with(name))
+    });
+    let mut assumptions: Vec<String> =
+        unread.map(|name| assumption(&format!("the server does not read {name}"), "pass it too")).collect();
+
+    let stems: Vec<&str> = paths.iter().filter_map(|passed| passed.file_stem()?.to_str()).collect();
+    let stem = path.file_stem().unwrap_or_default().to_string_lossy();
+    for base in BASE_NAMES.iter().chain(&stems) {
+        if let Some(profile) = stem.strip_prefix(&format!("{base}-"))
+            && !(stems.contains(base) && profiles.iter().any(|active| active == profile))
+        {
+            assumptions.push(assumption(
+                &format!("{} applies as it is, although Spring reads it only in its profile", path.display()),
+                &format!(
+                    "pass {base}.yml or {base}.properties instead, and select the profiles with --profile"
+                ),
+            ));
+        }
+    }
+    assumptions
 }
 
 fn read(path: &Path) -> Result<ConfigFile, LoadError> {

@@ -28,6 +28,11 @@ pub(crate) fn is_secret(name: &str) -> bool {
     SECRET_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
 }
 
+/// The text of a TODO for something that the files do not state. Every inference must be reported with one.
+pub(crate) fn assumption(claim: &str, remedy: &str) -> String {
+    format!("assumed that {claim}; if not, {remedy}")
+}
+
 /// Truncates a key where a typo may have turned a value into part of it, as in `{password:hunter2}` or
 /// `password: {hunter2}`.
 pub(crate) fn display_key(key: &str) -> String {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::spring::{Environment, OPAQUE, canonical_key, display_key};
+use crate::spring::{Environment, OPAQUE, assumption, canonical_key, display_key};
 
 /// A parsed value and the key that it came from.
 pub(crate) struct Sourced<T> {
@@ -38,6 +38,28 @@ impl<'a> KeyReader<'a> {
 
     pub(crate) fn is_set(&self, key: &str) -> bool {
         self.environment.is_set(key)
+    }
+
+    pub(crate) fn assume(&mut self, claim: &str, remedy: &str) {
+        self.warnings.push(assumption(claim, remedy));
+    }
+
+    /// Reports the environment variables by which Spring gets settings that are not read here.
+    pub(crate) fn check_unread_variables(&mut self) {
+        for name in UNREAD_VARIABLES {
+            let text = self.environment.get(name).unwrap_or_default().text;
+            let has_settings = if name.starts_with("SPRING_") {
+                !text.is_empty()
+            } else {
+                ["eureka.", "management.", "server.", "spring."].iter().any(|prefix| text.contains(prefix))
+            };
+            if has_settings {
+                self.assume(
+                    &format!("{name}, which is not read, changes nothing"),
+                    "pass its settings in a file",
+                );
+            }
+        }
     }
 
     /// Parses the first of `aliases` that is set. `parse` must reject text whose result depends on an
@@ -164,6 +186,17 @@ pub(crate) fn parse_name(text: &str) -> Result<String, &'static str> {
     let is_name = text.chars().all(|c| c.is_alphanumeric() || "._-@+".contains(c));
     is_name.then(|| text.to_owned()).ok_or("expected a name of letters, digits and . _ - @ +")
 }
+
+const UNREAD_VARIABLES: [&str; 8] = [
+    "CATALINA_OPTS",
+    "JAVA_OPTS",
+    "JAVA_TOOL_OPTIONS",
+    "JDK_JAVA_OPTIONS",
+    "SPRING_APPLICATION_JSON",
+    "SPRING_CONFIG_ADDITIONAL_LOCATION",
+    "SPRING_CONFIG_LOCATION",
+    "SPRING_CONFIG_NAME",
+];
 
 /// Keys that produce a warning, because ignoring them makes the result incomplete, unreachable or less secure.
 pub(crate) const NEEDS_ATTENTION: [&str; 8] = [

@@ -1,7 +1,8 @@
 //! Translates a Eureka server's Spring configuration into the configuration file of one rs-registry node.
 //!
 //! The output never contains a password: a value is printed only after it has been parsed as a port, host, path or
-//! user name, and keys that are not carried over are listed without their values.
+//! user name, and keys that are not carried over are listed without their values. Whatever the files do not state is
+//! reported as an [assumption](crate::spring::assumption).
 
 mod cluster;
 mod identities;
@@ -16,7 +17,7 @@ use std::num::NonZeroU16;
 use key_reader::parse_bool;
 use rs_registry_support::input::printable;
 
-use self::key_reader::KeyReader;
+use self::key_reader::{KeyReader, Sourced};
 use self::security::Security;
 use self::topology::{EurekaServers, Topology};
 pub(crate) use self::topology::{NodeAddress, TopologyError};
@@ -65,6 +66,7 @@ pub(crate) fn translate(config: &LoadedConfig, options: &Options<'_>) -> Result<
     let base_path =
         base_path.filter(|path| !path.value.is_empty()).map(|path| path.map(|path| format!("/{path}")));
     let servers = EurekaServers::read(&mut keys, port.as_ref().map(|port| port.value));
+    let base_path = with_path_of_url(base_path, &mut keys, &servers, options);
     let topology = Topology::new(&servers, options.nodes, options.node_id)?;
     let security = Security::read(&mut keys, &servers);
 
@@ -99,6 +101,9 @@ pub(crate) fn translate(config: &LoadedConfig, options: &Options<'_>) -> Result<
         steps::side_by_side(&topology, &servers, &security, base_path)
     };
 
+    keys.check_unread_variables();
+    steps::check_other_roles(&mut keys);
+
     let mut output = header(config, &keys);
     steps.iter().for_each(|step| output.comment(step));
     output.steps = steps;
@@ -112,6 +117,33 @@ pub(crate) fn translate(config: &LoadedConfig, options: &Options<'_>) -> Result<
         unused.iter().for_each(|line| output.comment(line));
     }
     Ok(output)
+}
+
+/// The path of a WAR is its file name, so it appears only in the service URLs.
+fn with_path_of_url(
+    stated: Option<Sourced<String>>,
+    keys: &mut KeyReader<'_>,
+    servers: &EurekaServers,
+    options: &Options<'_>,
+) -> Option<Sourced<String>> {
+    let Some(path) = servers.urls().next().map(|listed| listed.url.path()) else { return stated };
+    let prefix = path.strip_suffix("/v2").unwrap_or(path).strip_suffix("/eureka");
+    if prefix == Some("") || stated.as_ref().is_some_and(|stated| prefix == Some(&stated.value)) {
+        return stated;
+    }
+    let Some(prefix) = prefix.filter(|prefix| stated.is_none() && (options.is_valid_base_path)(prefix))
+    else {
+        keys.assume(
+            &format!("no client uses the path {path:?} of the service URL"),
+            "rewrite it to /eureka in a proxy",
+        );
+        return stated;
+    };
+    keys.assume(
+        &format!("the server runs under {prefix}, as its service URL suggests"),
+        "remove http_base_path",
+    );
+    Some(Sourced { key: "the service URL".to_owned(), value: prefix.to_owned() })
 }
 
 fn parse_ip(text: &str) -> Result<IpAddr, &'static str> {

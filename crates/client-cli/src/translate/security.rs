@@ -183,8 +183,9 @@ impl Security {
             "add"
         };
         output.comment(&format!("To secure the node, {}.", certificate_steps(topology)));
+        let next = if topology.is_in_place { "Then" } else { "To use this file instead," };
         output.comment(&format!(
-            "Then {replacement} these settings, and give clients https URLs and credentials:"
+            "{next} {replacement} these settings, and give clients https URLs and credentials:"
         ));
         let mut settings = Vec::new();
         if !self.uses_tls() {
@@ -206,10 +207,12 @@ fn certificate_steps(topology: &Topology) -> String {
     let hosts = hosts.collect::<Vec<_>>().join(" ");
     // A shell would expand the brackets of an IPv6 address.
     let hosts = hosts.replace(['[', ']'], "");
-    format!(
-        "run `rs-registry init {hosts}` and follow docs/install/install.md, with this file in place of \
-         the generated node.toml"
-    )
+    let usage = if topology.is_in_place {
+        "this file in place of the generated node.toml"
+    } else {
+        "the eureka_peer tables below appended to each generated node.toml"
+    };
+    format!("run `rs-registry init {hosts}` and follow docs/install/install.md, with {usage}")
 }
 
 /// REGARDS gives all its services one file with these secrets. They do not protect its registry, which the
@@ -269,16 +272,22 @@ fn read_auth(keys: &mut KeyReader<'_>, servers: &EurekaServers) -> Option<Auth> 
     let has_legacy_user = keys.is_set(NAME[1]) || keys.is_set("security.user.password");
     let has_user = has_user || legacy_switch.map_or(has_legacy_user, |switch| switch.value);
     // Credentials in a service URL also reveal authentication that is configured in Java code.
-    let urls = || servers.all.iter().filter_map(|server| server.url.as_ref());
-    if !has_user && !urls().any(|url| url.has_credentials) {
+    let has_credentials = servers.urls().any(|url| url.has_credentials);
+    if !has_user && !has_credentials {
         return None;
+    }
+    if has_user != has_credentials {
+        keys.assume(
+            "every client sends a password, although Java code may admit clients without credentials to /eureka/**",
+            "add `anonymous = \"write\"` at the top of auth_file and remove probe_networks, or they get a 401",
+        );
     }
     let name = keys.take(&NAME, parse_name);
     let is_default_name = has_user && !NAME.iter().any(|key| keys.is_set(key));
     let own_user =
         name.as_ref().map(|name| name.value.as_str()).or(is_default_name.then_some(SPRING_DEFAULT_USER));
     let mut seen = BTreeSet::new();
-    let users = own_user.into_iter().chain(urls().filter_map(|url| url.user.as_deref()));
+    let users = own_user.into_iter().chain(servers.urls().filter_map(|url| url.user.as_deref()));
     let mut users: Vec<String> = users.filter(|user| seen.insert(*user)).map(str::to_owned).collect();
     if users.is_empty() {
         users.push(UNKNOWN_USER.to_owned());

@@ -1,11 +1,30 @@
 //! The migration procedure, with the addresses of the translated servers filled in.
 
 use super::cluster::eureka_url;
+use super::key_reader::{KeyReader, abbreviate};
 use super::security::Security;
 use super::topology::{EurekaServers, Topology};
 
 /// An unused region bypasses Eureka's response cache.
 const UNCACHED_APPS: &str = "apps?regions=uncached-$(date +%s)";
+
+/// An annotation is enough to give the process another role, so the steps always mention them.
+const OTHER_ROLES: &str =
+    "     If Eureka is also a config server, a gateway or Spring Boot Admin, move that elsewhere first.";
+
+pub(crate) fn check_other_roles(keys: &mut KeyReader<'_>) {
+    const PREFIXES: [&str; 5] =
+        ["spring.cloud.config.server.", "jhipster.", "zuul.", "spring.cloud.gateway.", "spring.boot.admin."];
+    let names = keys.enabled_keys(|key| {
+        PREFIXES.iter().any(|prefix| key.starts_with(prefix)) && !key.starts_with("spring.boot.admin.client.")
+    });
+    if !names.is_empty() {
+        keys.assume(
+            &format!("the server can be stopped, although it has another role ({})", abbreviate(&names)),
+            "first run that config server, gateway or Spring Boot Admin on another port, and move its clients",
+        );
+    }
+}
 
 pub(crate) fn in_place(
     topology: &Topology,
@@ -33,6 +52,7 @@ pub(crate) fn in_place(
         "     Continue only if that succeeds. After a 403, or with remote regions, omit ?regions=."
             .to_owned(),
         format!("  2. {stop}"),
+        OTHER_ROLES.to_owned(),
         format!("  3. {start}: rs-registry serve --config node.toml --initial-registry apps.json"),
         "     Run it as an enabled service, or a reboot undoes the switch.".to_owned(),
     ]
@@ -68,6 +88,7 @@ pub(crate) fn side_by_side(
         format!("  2. Keep copying from Eureka, which needs no change or restart: {import}"),
         "  3. Drain and move the clients. Then stop the import and Eureka, and remove the eureka_peer tables."
             .to_owned(),
+        OTHER_ROLES.to_owned(),
     ]
 }
 

@@ -11,7 +11,7 @@ use percent_encoding::percent_decode_str;
 use rs_registry_core::registry::MAX_EUREKA_PEERS;
 use rs_registry_support::http_client::ServerUrl;
 
-use super::key_reader::{KeyReader, Sourced, parse_name};
+use super::key_reader::{KeyReader, Sourced, parse_bool, parse_name};
 
 const SPRING_DEFAULT_PORT: u16 = 8080;
 const SPRING_DEFAULT_REGION: &str = "us-east-1";
@@ -139,9 +139,52 @@ impl OwnAddresses {
 }
 
 impl EurekaServers {
+    /// The translated server's own URL first.
+    pub(crate) fn urls(&self) -> impl Iterator<Item = &ServiceUrl> {
+        [&self.all[self.translated]].into_iter().chain(&self.all).filter_map(|server| server.url.as_ref())
+    }
+
     pub(crate) fn read(keys: &mut KeyReader<'_>, port: Option<u16>) -> Self {
         let (urls, mut source_keys) = service_urls(keys);
         let addresses = OwnAddresses::read(keys, &urls, &mut source_keys);
+        let servers = Self::identify(keys, urls, &addresses, port, source_keys);
+        servers.report_assumptions(keys, &addresses);
+        servers
+    }
+
+    /// The files state the topology only if a server that registers with its peers lists its own host among them.
+    fn report_assumptions(&self, keys: &mut KeyReader<'_>, addresses: &OwnAddresses) {
+        let own = &self.all[self.translated];
+        let is_named = own.url.as_ref().is_some_and(|url| addresses.hosts.contains(&url.host()));
+        if !is_named
+            && !self.is_unidentified
+            && own.url.as_ref().is_some_and(|url| !is_localhost(&url.host()))
+        {
+            keys.assume(&format!("{}:{} in the service URLs is this server", own.host, own.port), SET_MY_URL);
+        }
+        let is_standalone = keys.peek("eureka.client.register-with-eureka", parse_bool) == Some(false);
+        let is_proxied =
+            |server: &EurekaServer| server.url.as_ref().is_some_and(|url| url.explicit_port().is_none());
+        let others = self.all.iter().filter(|server| (&server.host, server.port) != (&own.host, own.port));
+        let others: Vec<String> = others
+            .filter(|server| !is_named || is_standalone || is_proxied(server))
+            .map(|server| format!("{}:{}", server.host, server.port))
+            .collect();
+        if !others.is_empty() {
+            keys.assume(
+                &format!("another Eureka server runs at {}", others.join(" and ")),
+                "remove that service URL, which may be this server's public address or a leftover, and rerun",
+            );
+        }
+    }
+
+    fn identify(
+        keys: &mut KeyReader<'_>,
+        urls: Vec<ServiceUrl>,
+        addresses: &OwnAddresses,
+        port: Option<u16>,
+        source_keys: Vec<String>,
+    ) -> Self {
         let listed_port = || {
             let own = addresses.my_url.iter().chain(&urls).filter(|url| addresses.has_host(&url.host()));
             own.filter_map(ServiceUrl::explicit_port).next()

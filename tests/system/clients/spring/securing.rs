@@ -55,6 +55,25 @@ fn assert_renews_without_an_expiry(cluster: &Cluster) {
 
 #[test]
 #[ignore = "needs a client: tests/system/clients/run.sh"]
+fn spring_cloud_2026_sends_a_password_with_a_colon() {
+    let dir = tempfile::tempdir().unwrap();
+    let auth_file = dir.path().join("auth.toml");
+    let password = format!("{PASSWORD}:x");
+    write_auth_file(&auth_file, &password);
+    let cluster = Cluster::start_prepared(1, |specs| {
+        enable_auth(&mut specs[0], &auth_file);
+        specs[0].credentials = basic("admin", &password);
+        specs[0].extra_flags.push("--audit=all".to_owned());
+    });
+    let url = format!("http://writer:{PASSWORD}%3Ax@{}/eureka/", cluster.addrs()[0]);
+    let mut command = java("boot-4.2", BOOT_4_DEFAULT_TRANSPORT, &[]);
+    command.env("LEASE_SECS", "15").args(["orders", "orders-1", "orders", &url, "{}"]);
+    let _client = ClientProcess::start(&mut command, cluster.scratch("client.log"));
+    assert_renews_without_an_expiry(&cluster);
+}
+
+#[test]
+#[ignore = "needs a client: tests/system/clients/run.sh"]
 fn a_client_with_both_urls_outlasts_securing_a_single_node() {
     let ca = TestCa::new();
     let mut cluster = Cluster::start(1);
