@@ -2,6 +2,7 @@
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
+use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use rs_registry_testkit::{Cluster, free_addr, until};
@@ -44,6 +45,8 @@ fn haproxy_closes_only_the_connections_to_a_frozen_node() {
         assert!(is_served(&mut connection));
         connection
     });
+    // Until a server has passed three checks, a single failure marks it down.
+    sleep(Duration::from_secs(8));
     let frozen = cluster.follower();
     cluster.nodes[frozen].pause();
     let frozen_at = Instant::now();

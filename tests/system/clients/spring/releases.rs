@@ -64,7 +64,11 @@ impl Pipeline {
         let started_at = Instant::now();
         let status = self.command(script).stdout(file.try_clone().unwrap()).stderr(file).status().unwrap();
         assert!(status.success(), "{script}\n{}", fs::read_to_string(log).unwrap());
-        println!("{:.0?}: {}", started_at.elapsed(), script.lines().last().unwrap());
+        println!(
+            "{:.0?}: {}",
+            started_at.elapsed(),
+            script.lines().rfind(|line| *line != ")").unwrap().trim()
+        );
     }
 }
 
