@@ -73,7 +73,10 @@ fn every_subcommand_works_with_100_000_instances() {
         ("put-status BIG --match version=1 remove", "10000 instances"),
         ("put-status --match version=1 APP1 down --force", "80 instances"),
         ("put-status BIG pod-7 down", "DOWN"),
-        ("get changes BIG --kind put_back", "pod-19999"),
+        // BIG has exceeded its allowance in the history, and APP1 has not.
+        ("get changes BIG --kind put_back", "and others"),
+        ("get changes APP1 --kind overridden", "pod-20001"),
+        ("get changes APP1 --kind overridden", "pod-99001"),
         ("get readers", ""),
         ("get holds", ""),
         ("alert list", ""),
