@@ -350,5 +350,5 @@ function wordsOf(event) {
   if (formerOverride !== override) said.push(override === null ? "override removed" : `override ${statusWord(override)}`);
   if (event.fields.length > 0) said.push(describeFields(event.fields));
   else if (event.is_another_document) said.push("registration updated");
-  return said.length > 0 ? said.join(", ") : "rewritten without changes";
+  return said.length > 0 ? said.join(", ") : `still ${statusWord(after)}`;
 }

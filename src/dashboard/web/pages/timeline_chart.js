@@ -285,6 +285,8 @@ function drawVersions(timeline, width) {
 function markerType(mark) {
   if (mark.kind === "self_preservation") return mark.begins ? "warning" : "resolved";
   if (isCrash(mark.kind, mark.reason)) return "crash";
+  // Only a probe gives a reason for a status.
+  if (mark.kind === "status") return mark.reason?.startsWith("crashed") ? "crash" : "warning";
   if (mark.kind !== "alert") return "action";
   if (isAlertEnd(mark)) return "resolved";
   return mark.alert?.severity === "critical" ? "critical" : "warning";

@@ -25,6 +25,8 @@ await browse(async (page) => {
   await pictureEveryPage(page, "crash", "DEMO-SEARCH");
   await go(page, "#app=DEMO-SEARCH");
   await seen(page, "#timeline-chart [data-marker=crash]", "Crash");
+  assert.equal(await page.$("#timeline-chart [data-marker=action]"), null, "a probe is drawn as an operator");
+  assert.doesNotMatch(await page.$eval("#application-latest", (table) => table.textContent), /Unknown → Unknown/);
 
   await go(page, "#cluster");
   await seen(page, "#readers-rows", "demo-gateway");

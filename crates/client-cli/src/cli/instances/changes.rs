@@ -223,6 +223,7 @@ fn describe(ChangeRow { kind, details, reason, .. }: &ChangeRow) -> String {
         (ChangeKind::Overridden, _) => {
             format!("set to {}", word(&details.diff.overridden.clone().and_then(|(_, new)| new)))
         }
+        (ChangeKind::Status, _) if old_status == new_status => format!("still {}", word(&new_status)),
         (ChangeKind::Status, _) => format!("{} -> {}", word(&old_status), word(&new_status)),
         (ChangeKind::Metadata | ChangeKind::Document, _) => {
             describe_fields(details.diff.fields.as_deref().unwrap_or_default())
