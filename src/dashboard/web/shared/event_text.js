@@ -70,7 +70,7 @@ export const EVENT_KINDS = {
   taken_out: { label: "Taken out of service", describe: () => "taken out of service" },
   drained: { label: "Drained", describe: () => "drained" },
   put_back: { label: "Returned to service", describe: ({ status }) => `returned to service${status ? `: ${statusWord(status[1])}` : ""}` },
-  status: { label: "Status", describe: ({ status: [before, after] = [] }) => (before === after ? `still ${statusWord(after)}` : `${statusWord(before)} → ${statusWord(after)}`) },
+  status: { label: "Status", describe: ({ status: [before, after] = ["", ""] }) => (before === after ? `still ${statusWord(after)}` : `${statusWord(before)} → ${statusWord(after)}`) },
   metadata: { label: "Metadata", describe: ({ fields = [] }) => `metadata ${describeFields(fields)}` },
   document: { label: "Address or other fields", describe: ({ fields = [] }) => describeFields(fields) },
   overridden: { label: "Other overrides", describe: ({ overridden }) => `set to ${statusWord(overridden?.[1])}` },
