@@ -212,7 +212,8 @@ fn lanes_are_listed_unless_the_query_excludes_them() {
         let listed: Vec<&Value> = rows.iter().map(|row| &row["id"]).collect();
         assert_eq!(
             json!([listed, list["total"], list["statuses"]["UP"], list["hidden_in_lanes"]]),
-            json!([ids, total, total, hidden]),
+            // The counts by status cover only the selected application.
+            json!([ids, total, if query.contains("app=") { 1 } else { total }, hidden]),
             "{query}"
         );
     }

@@ -64,9 +64,7 @@ fn every_node_tells_the_same_story_after_restarts() {
     let rows = |kinds| get(&addrs[0], &["--kind", kinds]).lines().count();
     assert_eq!(rows("deregistered,lease expired,Taken out of service"), rows("cancelled,expired,taken_out"));
     assert_eq!(get(&addrs[0], &["--until", "2020-01-01T03:00:00+01:00"]).lines().count(), 1);
-    assert!(
-        String::from_utf8_lossy(&run(&["get", "changes", "--since", "03:00"]).stderr).contains("RFC 3339")
-    );
+    assert!(String::from_utf8_lossy(&run(&["get", "changes", "--since", "3am"]).stderr).contains("RFC 3339"));
     assert!(run_err(&["get", "apps", "--since", "1h"]).contains("only to `get changes`"));
 
     let timeline = Request::get("/api/applications/orders/timeline?since=1h").expect(addrs[1]).value();

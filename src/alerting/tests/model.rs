@@ -118,7 +118,7 @@ struct Model {
     /// The open alerts that fired again soon after that.
     flapping: BTreeSet<Box<str>>,
     /// The severity that each silence covers, and its end.
-    silences: BTreeMap<String, (Severity, i64)>,
+    silences: BTreeMap<String, Vec<(Severity, i64)>>,
     receiver: (ReceiverState, i64),
     last_messages: BTreeMap<Box<str>, AlertEvent>,
     /// What a receiver should know about each key (`None`: it is over), and since when.
@@ -345,7 +345,7 @@ impl Model {
         };
         self.world.registry.update_alert(&key, update, &mut Vec::new());
         let until_ms = self.now_ms().saturating_add_unsigned(duration_ms);
-        self.silences.insert(key, (severity.unwrap_or(Severity::Critical), until_ms));
+        self.silences.entry(key).or_default().push((severity.unwrap_or(Severity::Critical), until_ms));
     }
 
     fn disturb_cluster(&mut self) {
@@ -409,7 +409,7 @@ impl Model {
 
     fn is_silenced(&self, key: &str, app: Option<&str>, severity: Severity) -> bool {
         let keys = [Some(key.to_owned()), app.map(application_silence_key)];
-        let mut silences = keys.iter().flatten().filter_map(|key| self.silences.get(key));
+        let mut silences = keys.iter().flatten().filter_map(|key| self.silences.get(key)).flatten();
         silences.any(|(max_severity, until_ms)| severity <= *max_severity && self.now_ms() < *until_ms)
     }
 
