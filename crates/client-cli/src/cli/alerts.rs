@@ -129,11 +129,12 @@ impl Target {
         let (client, key) = (self.nodes.client()?, self.key());
         // Given an info alert's key, the node would silence the whole application, as for a bare name.
         let named = self.key.trim().strip_prefix(AVAILABILITY_PREFIX);
-        let before = if named.is_some() { try_list(&client, named).await } else { None };
-        let is_info = before
-            .iter()
-            .flat_map(|list| &list.alerts)
-            .any(|alert| alert.key == key && alert.severity == Severity::Info);
+        let mut is_info = false;
+        if named.is_some() {
+            let body = client.request(Method::GET, &list_path(named), None).await?.into_body()?;
+            let list: AlertList = parse(&body)?;
+            is_info = list.alerts.iter().any(|alert| alert.key == key && alert.severity == Severity::Info);
+        }
         let request = AlertRequest {
             max_severity: is_info.then_some(Severity::Info),
             duration: Some(duration.to_owned()),
