@@ -111,7 +111,9 @@ fn advice(pending: &PendingCallers, timed_out: bool, elapsed: Duration, now: Ins
              over HTTP)."
         );
     }
-    if let Some(peer) = pending.peers.first().filter(|_| timed_out || elapsed > PEER_GRACE) {
+    if (timed_out || elapsed > PEER_GRACE)
+        && let Some(peer) = pending.peers.first()
+    {
         return format!(
             "The peer {peer} has not accepted the change: see rs-registry cluster status. If it has no callers, drain \
              with --peer-wait 0s."

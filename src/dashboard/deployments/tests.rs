@@ -46,7 +46,7 @@ fn deployments_are_derived_for_each_strategy() {
         ("recreate", "-a -b -c d=2", "1>2 1/3 InProgress 1-4"),
         ("blue/green before the switch", "d=2 e=2 f=2", "1>2 3/3 InProgress 1-3"),
         ("with scale-in", "d=2 -a -b -c wait", "1>2 1/1 Complete 1-4"),
-        ("with scale-in, at once", "d=2 e=2 -a -b -c", "1>2 2/2 Complete 1-5"),
+        ("with scale-in, concurrently", "d=2 e=2 -a -b -c", "1>2 2/2 Complete 1-5"),
         ("stop first, before the last", "-a a=2 -b b=2 -c", "1>2 2/3 InProgress 1-5"),
         ("canary removed", "d=2 -d", "1>2 0/3 Incomplete 1-2"),
         ("canary restarted", "d=2 -d d=2", "1>2 1/3 InProgress 1-3"),

@@ -114,10 +114,11 @@ impl HealthCheck {
 
     pub(super) fn record(&mut self, attempt: Attempt) {
         let has_passed = attempt.result.has_passed();
-        let previous =
-            self.streak.filter(|_| self.last.is_some_and(|last| last.result.has_passed() == has_passed));
-        self.streak =
-            Some(previous.map_or((1, attempt.started_at), |(count, since)| (count.saturating_add(1), since)));
+        let is_same_result = self.last.is_some_and(|last| last.result.has_passed() == has_passed);
+        self.streak = match self.streak {
+            Some((count, since)) if is_same_result => Some((count.saturating_add(1), since)),
+            _ => Some((1, attempt.started_at)),
+        };
         self.last = Some(attempt);
         if has_passed {
             self.baseline = Some(attempt.url_index);

@@ -75,9 +75,10 @@ impl Prober {
         let (url_index, url) = {
             let mut checks = lock(&self.health_checks);
             let Some(check) = checks.get_mut(&key) else { return };
-            let permitted =
-                check.next_url().filter(|_| exclusion.is_none() && check.document == registration.instance);
-            let Some((url_index, url)) = permitted else { return check.skip() };
+            if exclusion.is_some() || check.document != registration.instance {
+                return check.skip();
+            }
+            let Some((url_index, url)) = check.next_url() else { return check.skip() };
             (url_index, url.clone())
         };
 

@@ -86,7 +86,9 @@ async fn fetch(client: &AdminClient, query: &str, limit: usize) -> anyhow::Resul
     let path = |rows: usize| format!("/api/changes?limit={}{query}", rows.min(PAGE_ROWS));
     let mut body = request(client, Method::GET, &path(limit), RequestSubject::Nodes).await?;
     let listed = |body: &Value| body["changes"].as_array().map_or(0, Vec::len);
-    while let Some(next) = body["next"].as_u64().filter(|_| listed(&body) < limit) {
+    while listed(&body) < limit
+        && let Some(next) = body["next"].as_u64()
+    {
         let next_path = format!("{}&before={next}", path(limit - listed(&body)));
         let page = request(client, Method::GET, &next_path, RequestSubject::Nodes).await?;
         append_page(&mut body, &page);

@@ -84,7 +84,7 @@ impl NewStatus {
 }
 
 impl PutStatusArgs {
-    /// With `--match`, the status is the last word, and may be the only one.
+    /// With `--match`, the status is the last argument, and may be the only one.
     fn application_and_status(&self) -> Result<(Option<&str>, NewStatus), clap::Error> {
         let (app, word) = match (&self.instance, self.status) {
             (_, Some(status)) => return Ok((Some(&self.app), status)),

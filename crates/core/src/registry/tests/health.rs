@@ -210,7 +210,7 @@ fn severity_limit_and_escalation_rule_apply_from_format_8() {
         apply(&mut registry, &update("key", AlertUpdate::Fire(notification(Severity::Critical))));
         let record = registry.health().alerts["key"].clone();
         assert_eq!(record.acknowledgment.is_none(), applies);
-        assert_eq!(record.silences[0].max_severity, max_severity.filter(|_| applies));
+        assert_eq!(record.silences[0].max_severity, if applies { max_severity } else { None });
     }
 }
 
