@@ -78,24 +78,34 @@ impl StopSignals {
 
 /// Formats rows with each column padded to the display width of its widest cell. Every row ends with a newline.
 pub fn table<const COLUMNS: usize>(lines: &[[String; COLUMNS]], indent: &str) -> String {
+    const COLUMN_GAP: usize = 2;
     // Measure what `print` will write.
     let lines: Vec<_> =
         lines.iter().map(|line| line.each_ref().map(|cell| escape_unprintable(cell))).collect();
-    let width = |column: usize| lines.iter().map(|line| line[column].width()).max().unwrap_or(0);
-    let widths: Vec<usize> = (0..COLUMNS).map(width).collect();
+    let column_width = |column: usize| lines.iter().map(|line| width(&line[column])).max().unwrap_or(0);
+    let widths: [usize; COLUMNS] = std::array::from_fn(column_width);
     let mut table = String::new();
     for line in &lines {
-        let cells = line.iter().zip(&widths).map(|(cell, width)| format!("{cell}{}", padding(cell, *width)));
         table.push_str(indent);
-        table.push_str(cells.collect::<Vec<_>>().join("  ").trim_end());
+        let start = table.len();
+        for (cell, width) in line.iter().zip(widths) {
+            table.push_str(cell);
+            table.push_str(&padding(cell, width + COLUMN_GAP));
+        }
+        table.truncate(start + table[start..].trim_end().len());
         table.push('\n');
     }
     table
 }
 
-/// The spaces that extend `cell` to `width` terminal columns. The padding of `format!` counts characters instead.
-fn padding(cell: &str, width: usize) -> String {
-    " ".repeat(width.saturating_sub(cell.width()))
+/// The terminal columns of printable text.
+fn width(text: &str) -> usize {
+    if text.is_ascii() { text.len() } else { text.width() }
+}
+
+/// The spaces that extend `cell` to this many terminal columns. The padding of `format!` counts characters instead.
+fn padding(cell: &str, columns: usize) -> String {
+    " ".repeat(columns.saturating_sub(width(cell)))
 }
 
 /// The single-threaded runtime of a command.

@@ -43,8 +43,16 @@ fn is_unprintable(character: char) -> bool {
     character.is_control() || is_bidi_control || matches!(character, '\u{2028}' | '\u{2029}')
 }
 
+/// A quick test that nearly all text passes. A fold without short-circuiting is auto-vectorized.
+fn is_ascii_where(text: &str, is_allowed: impl Fn(u8) -> bool) -> bool {
+    text.bytes().fold(true, |all, byte| all & is_allowed(byte))
+}
+
 /// Replaces unprintable characters, including line breaks, with U+FFFD. Use it for a value within a line or table cell.
 pub fn printable(text: &str) -> String {
+    if is_ascii_where(text, |byte| matches!(byte, b' '..=b'~')) {
+        return text.to_owned();
+    }
     text.chars().map(|character| if is_unprintable(character) { '\u{fffd}' } else { character }).collect()
 }
 
@@ -52,7 +60,9 @@ pub fn printable(text: &str) -> String {
 /// keeps its value, because these characters can only occur in its strings.
 pub fn escape_unprintable(text: &str) -> Cow<'_, str> {
     let needs_escape = |character| is_unprintable(character) && !matches!(character, '\n' | '\t');
-    if !text.contains(needs_escape) {
+    if is_ascii_where(text, |byte| matches!(byte, b' '..=b'~' | b'\n' | b'\t'))
+        || !text.contains(needs_escape)
+    {
         return Cow::Borrowed(text);
     }
     let mut escaped = String::with_capacity(text.len());

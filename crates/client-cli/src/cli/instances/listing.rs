@@ -20,7 +20,7 @@ pub(crate) struct ListedInstance {
     instance_id: Option<String>,
     pub app: String,
     host_name: Option<String>,
-    data_center_info: Value,
+    data_center_info: Option<ListedDataCenter>,
     pub ip_addr: Option<String>,
     pub status: String,
     overridden_status: Option<String>,
@@ -29,6 +29,13 @@ pub(crate) struct ListedInstance {
     port: Option<ListedPort>,
     metadata: Option<BTreeMap<String, Value>>,
     last_dirty_timestamp: Value,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct ListedDataCenter {
+    name: Value,
+    metadata: Value,
 }
 
 #[derive(Debug, Deserialize)]
@@ -129,9 +136,9 @@ pub(super) fn application_ids(body: &[u8]) -> anyhow::Result<Vec<String>> {
 impl ListedInstance {
     /// The ID under which the instance is registered. As in Eureka, an empty value counts as missing.
     pub(crate) fn id(&self) -> &str {
-        let is_amazon = self.data_center_info["name"] == "Amazon";
-        let amazon_id =
-            if is_amazon { self.data_center_info["metadata"]["instance-id"].as_str() } else { None };
+        let is_amazon =
+            self.data_center_info.as_ref().is_some_and(|data_center| data_center.name == "Amazon");
+        let amazon_id = if is_amazon { self.data_center_metadata("instance-id") } else { None };
         let candidates = [self.instance_id.as_deref(), amazon_id, self.host_name.as_deref()];
         candidates.into_iter().flatten().find(|id| !id.is_empty()).unwrap_or_default()
     }
@@ -149,10 +156,13 @@ impl ListedInstance {
         self.metadata.as_ref()?.get(name)?.as_str()
     }
 
+    fn data_center_metadata(&self, name: &str) -> Option<&str> {
+        self.data_center_info.as_ref()?.metadata[name].as_str()
+    }
+
     /// The zone that alerts and the dashboard show.
     pub(crate) fn zone(&self) -> Option<&str> {
-        let candidates =
-            [self.metadata("zone"), self.data_center_info["metadata"]["availability-zone"].as_str()];
+        let candidates = [self.metadata("zone"), self.data_center_metadata("availability-zone")];
         candidates.into_iter().flatten().map(str::trim).find(|zone| !zone.is_empty())
     }
 
@@ -171,7 +181,9 @@ pub(crate) fn instances(document: &Value) -> anyhow::Result<Vec<ListedInstance>>
 }
 
 pub(super) fn from_bytes(body: &[u8]) -> anyhow::Result<Vec<ListedInstance>> {
-    let listing: Listing<ListedInstance> = serde_json::from_slice(body).context(UNEXPECTED_RESPONSE)?;
+    // Validating the whole text is faster than validating each string.
+    let text = str::from_utf8(body).context(UNEXPECTED_RESPONSE)?;
+    let listing: Listing<ListedInstance> = serde_json::from_str(text).context(UNEXPECTED_RESPONSE)?;
     Ok(listing.into_instances())
 }
 
