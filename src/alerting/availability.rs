@@ -233,7 +233,7 @@ impl LatestFailure {
         let last_failure_ms = changes_ms.chain(expiries_ms).chain(exit_ms).max();
         let mut counts = Counts { expired: 0, ..app.counts };
         let mut hosts: BTreeSet<&str> =
-            app.in_service.iter().map(|scanned| scanned.summary.host_name.as_str()).collect();
+            app.in_service.iter().map(|scanned| scanned.summary.host_name).collect();
         for vacancy in &app.missing {
             if has_failed_together(vacancy.expired_ms, last_failure_ms) {
                 counts.expired += 1;
@@ -415,10 +415,9 @@ fn describe_shared_attribute(
         let is_shared = unhealthy.len() > 1 && unhealthy.iter().all(|it| value(it) == Some(first));
         (is_shared && app.instances.iter().any(|it| value(it) != Some(first))).then_some(first)
     };
-    let version = shared(|it| it.summary.version())
-        .map(|version| format!(" All unhealthy instances run version {version}."));
+    let version =
+        shared(|it| it.version()).map(|version| format!(" All unhealthy instances run version {version}."));
     version.or_else(|| {
-        shared(|it| it.summary.zone.as_deref())
-            .map(|zone| format!(" All unhealthy instances are in zone {zone}."))
+        shared(|it| it.summary.zone).map(|zone| format!(" All unhealthy instances are in zone {zone}."))
     })
 }

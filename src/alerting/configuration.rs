@@ -48,7 +48,7 @@ pub(crate) fn overrides(
     let mut by_app: BTreeMap<&str, Vec<Override<'_>>> = BTreeMap::new();
     // A finished drain's override is cleared by the next registration.
     let lasts = |it: &&ScannedInstance<'_>| {
-        !it.instance.is_drained() && !domains.is_zone_out_of_service(it.summary.zone.as_deref())
+        !it.instance.is_drained() && !domains.is_zone_out_of_service(it.summary.zone)
     };
     for instance in instances.iter().filter(lasts) {
         let registration = instance.registration();
@@ -156,9 +156,7 @@ fn undiscoverable(app: &ScannedApplication<'_>, is_distributed: bool) -> Option<
 }
 
 fn misconfigured(app: &ScannedApplication<'_>) -> Option<Alert> {
-    let problem = |it: &ScannedInstance<'_>| {
-        Misconfiguration::from_instance_summary(&it.summary, it.registration().declared_terms()).next()
-    };
+    let problem = |it: &ScannedInstance<'_>| Misconfiguration::from_instance_summary(&it.summary).next();
     let mut found = app.instances.iter().filter_map(|it| Some((it, problem(it)?)));
     let (first, problem) = found.next()?;
     let predicate = format!("has {}", plural(1 + found.count(), "misconfigured instance"));

@@ -19,7 +19,7 @@ use super::alert::{
 };
 use super::failure_domains::{FailureDomains, Preservation};
 use super::holds::HoldEstimator;
-use super::overview::{overview, row, with_history};
+use super::overview::{overview, row};
 use super::scan::{applications, history};
 use super::steady::{Digest, Selection, select};
 use super::{availability, configuration, health_checks, scan};
@@ -165,19 +165,18 @@ impl InstanceReport {
                 }
             }
         }
-        for Digest { row, .. } in steady.iter().map(Arc::as_ref) {
-            let zones = row.zones.iter().map(|(zone, (up, _))| (("zone", zone.as_str()), *up));
-            let whole = [(APPLICATION_LABEL, row.name.as_str()), ALL_INSTANCES].map(|it| (it, row.counts.up));
+        for Digest { name, row, .. } in steady.iter().map(Arc::as_ref) {
+            let zones = row.zones().map(|(zone, up)| (("zone", zone), up));
+            let whole = [(APPLICATION_LABEL, name.as_str()), ALL_INSTANCES].map(|it| (it, row.counts().up));
             for (scope, up) in zones.chain(whole) {
                 let Some(tally) = tallies.get_mut(&scope) else { continue };
                 tally.registered += up;
                 tally.healthy += up;
             }
         }
-        let steady_rows = steady
-            .iter()
-            .map(|it| with_history(it.row.clone(), history(&it.name, &facts.health, clock.now_ms)));
-        let rows = applications.iter().filter(|app| !app.is_lane).map(row).chain(steady_rows).collect();
+        let steady_rows =
+            steady.iter().map(|digest| (&digest.row, history(&digest.name, &facts.health, clock.now_ms)));
+        let rows = applications.iter().filter(|app| !app.is_lane).map(row).collect();
         Self {
             alerts: alerts.into_iter().map(Arc::new).collect(),
             failing,
@@ -191,7 +190,7 @@ impl InstanceReport {
                 .filter(|app| !app.instances.is_empty())
                 .map(|app| app.missing.len())
                 .sum(),
-            overview: overview(view, rows, facts.events_since_ms, clock),
+            overview: overview(view, rows, steady_rows, facts.events_since_ms, clock),
             tallies: tallies.into_iter().map(|((name, value), it)| ((name, value.to_owned()), it)).collect(),
         }
     }

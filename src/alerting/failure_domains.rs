@@ -167,7 +167,7 @@ impl<'s> FailureDomains<'s> {
                 }
                 let is_lost = found.is_lost(instance);
                 all.add(instance, is_lost);
-                if let Some(zone) = &instance.summary.zone {
+                if let Some(zone) = instance.summary.zone {
                     zones.entry(zone).or_default().add(instance, is_lost);
                 }
             }
@@ -181,8 +181,8 @@ impl<'s> FailureDomains<'s> {
             }
         }
         for digest in steady {
-            all.counts.up += digest.row.counts.up;
-            for (zone, (up, _)) in &digest.row.zones {
+            all.counts.up += digest.row.counts().up;
+            for (zone, up) in digest.row.zones() {
                 zones.entry(zone).or_default().counts.up += up;
             }
         }
@@ -251,7 +251,7 @@ impl<'s> FailureDomains<'s> {
         let mut down = BTreeSet::new();
         for (zone, domain) in zones {
             let is_continued = self.inhibition(("zone", zone)) == Inhibition::Deferred
-                && self.cut_off_instances().any(|scanned| scanned.summary.zone.as_deref() == Some(*zone));
+                && self.cut_off_instances().any(|scanned| scanned.summary.zone == Some(*zone));
             if is_continued || (domain.failed() >= MIN_FAILED_INSTANCES && domain.is_down(all)) {
                 down.insert(*zone);
             }
@@ -262,7 +262,7 @@ impl<'s> FailureDomains<'s> {
     /// Clients hang on a node and escape from it one by one, so once announced, this holds until all have returned.
     fn has_node_cut_off_applications(&self, down_zones: &BTreeSet<&str>, all: &Domain<'_>) -> bool {
         let is_elsewhere = |scanned: &ScannedInstance<'_>| {
-            scanned.summary.zone.as_deref().is_none_or(|zone| !down_zones.contains(zone))
+            scanned.summary.zone.is_none_or(|zone| !down_zones.contains(zone))
         };
         let is_continued = self.inhibition(ALL_INSTANCES) == Inhibition::Deferred
             && all.instances.iter().any(|scanned| self.is_lost_with_node(scanned) && is_elsewhere(scanned));
@@ -302,8 +302,7 @@ impl<'s> FailureDomains<'s> {
         if !instance.is_silent() {
             return Inhibition::None;
         }
-        let is_lost_with_zone =
-            self.is_lost_with_node(instance) && self.is_zone_down(instance.summary.zone.as_deref());
+        let is_lost_with_zone = self.is_lost_with_node(instance) && self.is_zone_down(instance.summary.zone);
         if self.has_broken_path(instance) || is_lost_with_zone {
             Inhibition::Inhibited
         } else {
@@ -313,7 +312,7 @@ impl<'s> FailureDomains<'s> {
 
     pub(super) fn explains(&self, instance: &ScannedInstance<'_>) -> Inhibition {
         let summary = &instance.summary;
-        self.explains_silence(instance).max(self.explains_location(summary.zone.as_deref(), &summary.ip_addr))
+        self.explains_silence(instance).max(self.explains_location(summary.zone, summary.ip_addr))
     }
 
     pub(super) fn explains_vacancy(&self, vacancy: &Vacancy) -> Inhibition {
@@ -424,7 +423,7 @@ impl<'s> FailureDomains<'s> {
         for scanned in &domain.instances {
             if scanned.is_late || matches!(scanned.health, InstanceHealth::Down | InstanceHealth::NotServing)
             {
-                hosts.insert(scanned.summary.host_name.as_str());
+                hosts.insert(scanned.summary.host_name);
             }
         }
         // Only the address of an expired instance is known.
@@ -442,8 +441,8 @@ impl<'s> FailureDomains<'s> {
         let mut hosts: BTreeMap<&str, Domain<'_>> = BTreeMap::new();
         let mut zones = BTreeMap::new();
         for failed in all.instances.iter().filter(|scanned| scanned.health.is_failed()) {
-            hosts.entry(&failed.summary.ip_addr).or_default();
-            zones.insert(failed.summary.ip_addr.as_str(), failed.summary.zone.as_deref());
+            hosts.entry(failed.summary.ip_addr).or_default();
+            zones.insert(failed.summary.ip_addr, failed.summary.zone);
         }
         for app in applications {
             for vacancy in &app.missing {
@@ -454,15 +453,15 @@ impl<'s> FailureDomains<'s> {
         hosts.retain(|address, _| !self.is_zone_down(zones[address]));
         // A heartbeat proves that the host is up, whatever the instance's status.
         for renewing in applications.iter().flat_map(|app| app.instances).filter(|scanned| !scanned.is_late) {
-            hosts.remove(renewing.summary.ip_addr.as_str());
+            hosts.remove(renewing.summary.ip_addr);
         }
         for instance in all.instances.iter().filter(|scanned| !self.has_broken_path(scanned)) {
-            if let Some(domain) = hosts.get_mut(instance.summary.ip_addr.as_str()) {
+            if let Some(domain) = hosts.get_mut(instance.summary.ip_addr) {
                 domain.add(instance, self.is_lost(instance));
             }
         }
         for (address, domain) in hosts.iter().filter(|(_, domain)| domain.is_down(all)) {
-            let name = domain.instances.first().map_or(*address, |scanned| &scanned.summary.host_name);
+            let name = domain.instances.first().map_or(*address, |scanned| scanned.summary.host_name);
             let subject = format!("Host {name}");
             let by_zone = zones[address].map_or(Inhibition::None, |zone| self.inhibition(("zone", zone)));
             let alert = Alert {
@@ -557,7 +556,7 @@ fn explain_self_preservation(
         return (description, format!("Check the network. {cleanup}"));
     };
     let instances = plural(in_zone.len(), "instance");
-    let hosts = describe_hosts(&in_zone.iter().map(|scanned| scanned.summary.host_name.as_str()).collect());
+    let hosts = describe_hosts(&in_zone.iter().map(|scanned| scanned.summary.host_name).collect());
     let description = format!("{instances} in zone {zone} stopped renewing together. {consequence}{hosts}");
     if zones.get(zone).is_some_and(Domain::has_mostly_failed) {
         return (description, zone_next_step(zone, in_zone.len()));
@@ -571,7 +570,7 @@ fn main_zone<'i, 's>(
 ) -> Option<(&'i str, Vec<&'i ScannedInstance<'s>>)> {
     let mut by_zone: BTreeMap<&str, Vec<_>> = BTreeMap::new();
     for scanned in instances {
-        if let Some(zone) = &scanned.summary.zone {
+        if let Some(zone) = scanned.summary.zone {
             by_zone.entry(zone).or_default().push(*scanned);
         }
     }

@@ -16,8 +16,8 @@ const MAX_LOOKUP_NAMES: usize = 100;
 const MAX_SHARING_APPLICATIONS: usize = 100;
 
 /// Whether an instance is reachable only from its own host. This is fine if all instances are local.
-pub(crate) fn is_local(summary: &InstanceSummary) -> bool {
-    let host = summary.host_name.as_str();
+pub(crate) fn is_local(summary: &InstanceSummary<'_>) -> bool {
+    let host = summary.host_name;
     host.eq_ignore_ascii_case("localhost")
         || host.starts_with("127.")
         || matches!(host, "::1" | "0.0.0.0" | "")
@@ -27,6 +27,14 @@ pub(crate) fn is_local(summary: &InstanceSummary) -> bool {
 fn names(address: Option<&str>) -> BTreeSet<String> {
     let names = address.unwrap_or_default().split(',').map(|name| name.trim().to_lowercase());
     names.filter(|name| !name.is_empty()).collect()
+}
+
+/// The runs of adjacent instances that have the same VIP address, with its [`names`]. There is usually only one.
+fn by_vip_address<'s, 'v>(
+    instances: &'s [&'v ScannedInstance<'v>],
+) -> impl Iterator<Item = (BTreeSet<String>, &'s [&'v ScannedInstance<'v>])> {
+    let runs = instances.chunk_by(|one, other| one.summary.vip_address == other.summary.vip_address);
+    runs.map(|run| (names(run[0].summary.vip_address), run))
 }
 
 /// Checks the instances of one application for likely misconfigurations.
@@ -48,17 +56,14 @@ pub(crate) fn warnings(
     };
     let name = app.to_lowercase();
     if let Some(expected) = expected_vip(&routable, &name) {
-        let lacking = |scanned: &&&ScannedInstance<'_>| {
-            !names(scanned.summary.vip_address.as_deref()).contains(&expected)
-        };
-        let lacking: Vec<&ScannedInstance<'_>> = routable.iter().filter(lacking).copied().collect();
-        let other = lacking
-            .iter()
-            .find_map(|scanned| scanned.summary.vip_address.clone().filter(|vip| !vip.is_empty()));
+        let lacking = by_vip_address(&routable).filter(|(names, _)| !names.contains(&expected));
+        let lacking: Vec<&ScannedInstance<'_>> = lacking.flat_map(|(_, run)| run).copied().collect();
+        let other =
+            lacking.iter().find_map(|scanned| scanned.summary.vip_address.filter(|vip| !vip.is_empty()));
         // A VIP of its own is deliberate, as for a blue/green standby.
-        let is_missed = lacking.iter().any(|scanned| {
-            names(scanned.summary.vip_address.as_deref()).iter().all(|vip| is_misspelled(vip, &name))
-        });
+        let is_missed = lacking
+            .iter()
+            .any(|scanned| names(scanned.summary.vip_address).iter().all(|vip| is_misspelled(vip, &name)));
         add_warning(lacking, is_missed, &|number| match &other {
             Some(other) => {
                 format!("Lookups of VIP {expected} miss {number} instances, which use VIP {other}.")
@@ -71,7 +76,7 @@ pub(crate) fn warnings(
             });
         }
     }
-    let has_no_port = |scanned: &&&ScannedInstance<'_>| scanned.summary.endpoint().port.is_none();
+    let has_no_port = |scanned: &&&ScannedInstance<'_>| scanned.summary.usable_port().is_none();
     add_warning(routable.iter().filter(has_no_port).copied().collect(), true, &|number| {
         format!("Callers cannot use {number} instances: the port is disabled or invalid.")
     });
@@ -91,9 +96,9 @@ pub(crate) fn warnings(
 /// some instances use it and others misspell it.
 fn expected_vip(routable: &[&ScannedInstance<'_>], app: &str) -> Option<String> {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
-    for scanned in routable {
-        for name in names(scanned.summary.vip_address.as_deref()) {
-            *counts.entry(name).or_default() += 1;
+    for (names, run) in by_vip_address(routable) {
+        for name in names {
+            *counts.entry(name).or_default() += run.len();
         }
     }
     let is_name_misspelled = counts.contains_key(app) && counts.keys().any(|vip| is_misspelled(vip, app));
@@ -147,11 +152,16 @@ impl<'a> LookupNameCounter<'a> {
         let default_vip = app.to_lowercase();
         let mut vips = BTreeMap::from([(default_vip.clone(), new("vip", &default_vip))]);
         let mut secure_vips = BTreeMap::new();
+        let mut previous_addresses = None;
         for scanned in instances {
-            for name in names(scanned.summary.vip_address.as_deref()) {
+            let addresses = Some((scanned.summary.vip_address, scanned.summary.secure_vip_address));
+            if std::mem::replace(&mut previous_addresses, addresses) == addresses {
+                continue;
+            }
+            for name in names(scanned.summary.vip_address) {
                 vips.entry(name).or_insert_with_key(|name| new("vip", name));
             }
-            for name in names(scanned.summary.secure_vip_address.as_deref()) {
+            for name in names(scanned.summary.secure_vip_address) {
                 secure_vips.entry(name).or_insert_with_key(|name| new("secure_vip", name));
             }
         }
@@ -170,8 +180,8 @@ impl<'a> LookupNameCounter<'a> {
         }
         let is_same_app = scanned.app.as_str() == self.app;
         self.by_name.called += usize::from(is_same_app);
-        let vip_address = scanned.summary.vip_address.as_deref();
-        let secure_vip_address = scanned.summary.secure_vip_address.as_deref();
+        let vip_address = scanned.summary.vip_address;
+        let secure_vip_address = scanned.summary.secure_vip_address;
         for (lookup_names, address) in
             [(&mut self.vips, vip_address), (&mut self.secure_vips, secure_vip_address)]
         {

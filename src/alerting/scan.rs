@@ -3,13 +3,14 @@
 //! Probes must change what callers get, but not when someone is paged. A crashed instance is therefore pending until its
 //! heartbeats are overdue, and one that is not serving until it has outlasted a graceful shutdown.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use rs_registry_api::applications::Counts;
 use rs_registry_api::instances::InstanceHealth;
 use rs_registry_core::registry::{
     APPLICATION_LABEL, AppHistory, AppName, Author, ExpiredInstance, HealthState, HeartbeatKind, InstanceId,
-    InstanceSummary, LaneApp, LeaseTerms, MIN_INSTANCES_KEY, Registration, STARTUP_GRACE_MS, Status, Vacancy,
+    InstanceSummary, LaneApp, LeaseTerms, Registration, STARTUP_GRACE_MS, Status, Vacancy,
 };
 use rs_registry_core::view::{AppView, InstanceView, NamedInstance, View};
 
@@ -43,8 +44,10 @@ pub(crate) struct ScannedInstance<'v> {
     pub app: &'v AppName,
     pub id: &'v InstanceId,
     pub instance: &'v InstanceView,
+    pub summary: InstanceSummary<'v>,
     /// Secrets are redacted.
-    pub summary: InstanceSummary,
+    version: Option<Cow<'v, str>>,
+    pub(super) min_instances: Option<u32>,
     pub health: InstanceHealth,
     /// See [`late_after_ms`]. Independent of the status, and false while a new instance awaits its first heartbeat.
     pub(super) is_late: bool,
@@ -53,19 +56,9 @@ pub(crate) struct ScannedInstance<'v> {
 }
 
 impl<'v> ScannedInstance<'v> {
-    pub(crate) fn new(named: NamedInstance<'v>, clock: HealthClock) -> Self {
-        Self::with_metadata(named, clock, |_| true)
-    }
-
-    fn with_metadata(
-        (app, id, instance): NamedInstance<'v>,
-        clock: HealthClock,
-        keep: fn(&str) -> bool,
-    ) -> Self {
-        let mut summary = instance.registration().instance.summary();
-        summary.metadata.retain(|(name, _)| keep(name));
-        summary.metadata.shrink_to_fit();
-        let late_ms = late_after_ms(instance.registration().lease_terms());
+    pub(crate) fn new((app, id, instance): NamedInstance<'v>, clock: HealthClock) -> Self {
+        let summary = instance.registration().instance.summary();
+        let late_ms = late_after_ms(instance.registration().lease_terms_from(&summary));
         let is_late = instance.has_timed_out() || clock.has_not_renewed_for(instance, late_ms);
         let health = clock.health(instance);
         let marked_ms = instance.registration().last_updated_ms;
@@ -78,18 +71,26 @@ impl<'v> ScannedInstance<'v> {
             }
             _ => false,
         };
-        Self { app, id, instance, summary: summary.redacted(), health, is_late, is_recently_marked }
+        let version = summary.redacted_version();
+        let min_instances = summary.min_instances();
+        Self { app, id, instance, summary, version, min_instances, health, is_late, is_recently_marked }
+    }
+
+    pub(crate) fn version(&self) -> Option<&str> {
+        self.version.as_deref()
     }
 
     pub(super) fn scopes(&self) -> impl Iterator<Item = Scope<'_>> {
-        scopes(self.app.as_str(), self.summary.zone.as_deref(), &self.summary.ip_addr)
+        scopes(self.app.as_str(), self.summary.zone, self.summary.ip_addr)
     }
 
     /// When it becomes overdue if the cluster accepts renewals throughout.
     pub(super) fn due_ms(&self) -> i64 {
-        self.instance
-            .heartbeat_ms()
-            .saturating_add_unsigned(self.registration().lease_terms().overdue_after_ms())
+        self.instance.heartbeat_ms().saturating_add_unsigned(self.lease_terms().overdue_after_ms())
+    }
+
+    pub(super) fn lease_terms(&self) -> LeaseTerms {
+        self.registration().lease_terms_from(&self.summary)
     }
 
     pub(crate) fn registration(&self) -> &'v Registration {
@@ -149,7 +150,7 @@ impl<'v> ScannedInstance<'v> {
     }
 
     pub(super) fn is_job(&self) -> bool {
-        self.summary.min_instances() == Some(0)
+        self.min_instances == Some(0)
     }
 
     pub(super) fn override_author(&self) -> Option<&'v Author> {
@@ -167,22 +168,19 @@ pub(super) fn scopes<'s>(
     [(APPLICATION_LABEL, app), ("host", ip_addr), ALL_INSTANCES].into_iter().chain(zone)
 }
 
-/// All instances, ordered by application and id. They are decoded lazily: the metadata of a large registry takes hundreds of
-/// megabytes.
+/// All instances, ordered by application and id.
 pub(crate) fn scan(view: &View, clock: HealthClock) -> impl Iterator<Item = ScannedInstance<'_>> {
     view.applications()
         .flat_map(AppView::named_instances)
         .map(move |named| ScannedInstance::new(named, clock))
 }
 
-/// Like [`scan`] for one application, with only the metadata that alerts use, so that all instances fit in memory
-/// together.
+/// Like [`scan`] for one application.
 pub(crate) fn scan_application(
     app: &AppView,
     clock: HealthClock,
 ) -> impl Iterator<Item = ScannedInstance<'_>> {
-    let keep = |name: &str| name == "version" || name == MIN_INSTANCES_KEY;
-    app.named_instances().map(move |named| ScannedInstance::with_metadata(named, clock, keep))
+    app.named_instances().map(move |named| ScannedInstance::new(named, clock))
 }
 
 /// An application's history, unless it is too old to report.
@@ -230,7 +228,7 @@ impl<'s> ScannedApplication<'s> {
         let declared = |instance: &ScannedInstance<'_>| {
             let is_cleared =
                 history.is_some_and(|it| instance.registration().lease.registered_ms <= it.cleared_ms);
-            instance.summary.min_instances().filter(|minimum| *minimum > 0 && !is_cleared)
+            instance.min_instances.filter(|minimum| *minimum > 0 && !is_cleared)
         };
         let in_service: Vec<_> = instances
             .iter()

@@ -9,7 +9,6 @@ use std::sync::{Arc, Mutex, Weak};
 
 use foldhash::fast::FixedState;
 use foldhash::{HashMap, HashSet};
-use rs_registry_api::applications::ApplicationRow;
 use rs_registry_api::instances::InstanceHealth;
 use rs_registry_core::registry::{AppName, HealthState, Registration, Status};
 use rs_registry_core::view::{AppView, View};
@@ -17,7 +16,7 @@ use rs_registry_support::runtime::lock;
 
 use super::alert::scope;
 use super::configuration::client_misconfigurations;
-use super::overview;
+use super::overview::HealthyRow;
 use super::reachability::is_local;
 use super::scan::{ScannedApplication, ScannedInstance, late_after_ms, scan_application};
 use crate::leases::timeline::HealthClock;
@@ -26,8 +25,7 @@ use crate::leases::timeline::HealthClock;
 #[derive(Debug)]
 pub(crate) struct Digest {
     pub(super) name: AppName,
-    /// Does not reflect the application's history.
-    pub row: ApplicationRow,
+    pub(super) row: HealthyRow,
     pub(super) has_remote_instances: bool,
     /// The shortest time after which one of the instances is late.
     late_after_ms: u64,
@@ -50,6 +48,7 @@ struct CacheEntry {
 pub(super) struct Selection<'v> {
     /// Ordered by application and ID.
     pub instances: Vec<ScannedInstance<'v>>,
+    /// Ordered by name.
     pub steady: Vec<Arc<Digest>>,
 }
 
@@ -70,16 +69,15 @@ impl Digest {
         let scanned = ScannedApplication::new(app.name(), &instances, &no_history, 0)?;
         let is_enough = |minimum: u32| (1..=instances.len()).contains(&(minimum as usize));
         let is_steady = !scanned.is_lane
-            && instances.iter().filter_map(|it| it.summary.min_instances()).all(is_enough)
+            && instances.iter().filter_map(|it| it.min_instances).all(is_enough)
             && client_misconfigurations(std::slice::from_ref(&scanned), true, false).is_empty();
-        let late_after_ms =
-            instances.iter().map(|scanned| late_after_ms(scanned.registration().lease_terms())).min()?;
+        let late_after_ms = instances.iter().map(|scanned| late_after_ms(scanned.lease_terms())).min()?;
         is_steady.then(|| Self {
             name: app.name().clone(),
-            row: overview::row(&scanned),
+            row: HealthyRow::of(&scanned),
             has_remote_instances: instances.iter().any(|it| !is_local(&it.summary)),
             late_after_ms,
-            hosts: instances.iter().map(|it| hash(it.summary.ip_addr.as_str())).collect(),
+            hosts: instances.iter().map(|it| hash(it.summary.ip_addr)).collect(),
             addresses: instances.iter().filter_map(address).collect(),
         })
     }
@@ -132,7 +130,7 @@ pub(super) fn select<'v>(
     let recorded_scopes = state.alerts.values().filter_map(|it| scope(it.notification.as_ref()?));
     let recorded_hosts = recorded_scopes.filter(|(label, _)| *label == "host").map(|(_, host)| host);
     let late_hosts =
-        instances.iter().filter(|scanned| scanned.is_late).map(|scanned| scanned.summary.ip_addr.as_str());
+        instances.iter().filter(|scanned| scanned.is_late).map(|scanned| scanned.summary.ip_addr);
     let vacancies = state.applications.values().flat_map(|history| history.vacancies.recent(clock.now_ms));
     let vacated_hosts = vacancies.map(|vacancy| &*vacancy.ip_addr);
     let suspect_hosts: HashSet<u64> =

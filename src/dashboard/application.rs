@@ -81,8 +81,7 @@ type VersionZoneCounts<'s> = BTreeMap<(Option<&'s str>, Option<&'s str>), (usize
 fn cells(scanned: &[ScannedInstance<'_>]) -> Vec<VersionZoneCell> {
     let mut cells = VersionZoneCounts::new();
     for scanned in scanned {
-        let (up, total) =
-            cells.entry((scanned.summary.version(), scanned.summary.zone.as_deref())).or_default();
+        let (up, total) = cells.entry((scanned.version(), scanned.summary.zone)).or_default();
         (*up, *total) = (*up + usize::from(scanned.health == InstanceHealth::Up), *total + 1);
     }
     let cells = cells.into_iter().map(|((version, zone), (up, total))| VersionZoneCell {

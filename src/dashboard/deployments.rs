@@ -208,8 +208,7 @@ impl<'t> Replay<'t> {
             {
                 continue;
             }
-            let summary = registration.instance.summary().redacted();
-            let version = truncate(summary.version().unwrap_or_default());
+            let version = truncate(&registration.instance.summary().redacted_version().unwrap_or_default());
             if let Some(state) = InstanceState::new(&version, registration.served_status().as_str()) {
                 replay.add(&state);
             }

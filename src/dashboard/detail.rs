@@ -139,7 +139,7 @@ fn lease(registration: &Registration, owner: Option<LeaseOwner>, lifetime_ms: u6
     }
 }
 
-fn facts(instance: &Instance, summary: InstanceSummary) -> Vec<(Cow<'static, str>, String)> {
+fn facts(instance: &Instance, summary: InstanceSummary<'_>) -> Vec<(Cow<'static, str>, String)> {
     let port = |port: Port| port.enabled.then(|| port.number.to_string());
     let text = |text: &Option<Box<str>>| text.as_deref().map(str::to_owned);
     let facts = [
@@ -149,7 +149,7 @@ fn facts(instance: &Instance, summary: InstanceSummary) -> Vec<(Cow<'static, str
         ("Secure port", port(instance.secure_port)),
         ("VIP", text(&instance.vip_address)),
         ("Secure VIP", text(&instance.secure_vip_address)),
-        ("Zone", summary.zone),
+        ("Zone", summary.zone.map(str::to_owned)),
         ("Application group", text(&instance.app_group_name)),
         ("Auto scaling group", text(&instance.asg_name)),
     ];

@@ -10,6 +10,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use foldhash::HashSet;
 pub(super) use query::yes_or_no;
 pub(crate) use query::{InstanceQuery, QueryError};
 use rs_registry_api::instances::{ApplicationCounts, InstanceHealth, InstancePage, InstanceRow};
@@ -62,17 +63,17 @@ impl SortColumn {
         match self {
             SortColumn::Application => text(scanned.app.as_str()),
             SortColumn::Instance => text(scanned.id.as_str()),
-            SortColumn::Host => text(&summary.host_name),
+            SortColumn::Host => text(summary.host_name),
             SortColumn::Address => {
-                let address = if summary.ip_addr.is_empty() { &summary.host_name } else { &summary.ip_addr };
+                let address = if summary.ip_addr.is_empty() { summary.host_name } else { summary.ip_addr };
                 let port = summary.port.or(summary.secure_port);
                 match address.parse() {
                     Ok(ip) => SortKey::Ip(ip, port),
                     Err(_) => SortKey::HostName(NaturalKey::new(address), port),
                 }
             }
-            SortColumn::Zone => text(summary.zone.as_deref().unwrap_or_default()),
-            SortColumn::Version => text(summary.version().unwrap_or_default()),
+            SortColumn::Zone => text(summary.zone.unwrap_or_default()),
+            SortColumn::Version => text(scanned.version().unwrap_or_default()),
             SortColumn::Status => SortKey::InstanceHealth(scanned.health),
             SortColumn::Renewed => SortKey::Time(scanned.instance.renewed_ms()),
             SortColumn::Changed => SortKey::Time(scanned.instance.registration().last_updated_ms),
@@ -97,7 +98,7 @@ pub(crate) fn list_instances<'v>(
     query: &InstanceQuery,
     clock: HealthClock,
 ) -> InstancePage<'v> {
-    let mut zones: BTreeMap<String, usize> = BTreeMap::new();
+    let mut zones: BTreeMap<&str, usize> = BTreeMap::new();
     let mut statuses = BTreeMap::from(InstanceHealth::ALL.map(|health| (health, 0)));
     let mut matches = Vec::new();
     let mut hidden_in_lanes = 0;
@@ -118,8 +119,8 @@ pub(crate) fn list_instances<'v>(
             hidden_in_lanes += usize::from(query.matches(&scanned));
             continue;
         }
-        if let Some(zone) = &scanned.summary.zone {
-            *zones.entry(zone.clone()).or_default() += 1;
+        if let Some(zone) = scanned.summary.zone {
+            *zones.entry(zone).or_default() += 1;
         }
         *statuses.entry(scanned.health).or_default() += 1;
         if query.matches(&scanned) {
@@ -167,7 +168,7 @@ pub(crate) fn list_instances<'v>(
         offset: query.offset,
         statuses,
         more_zones: zones.len().saturating_sub(MAX_ZONES),
-        zones: zones.into_iter().take(MAX_ZONES).collect(),
+        zones: zones.into_iter().take(MAX_ZONES).map(|(zone, count)| (zone.to_owned(), count)).collect(),
         applications,
         instances,
         ids,
@@ -175,14 +176,13 @@ pub(crate) fn list_instances<'v>(
 }
 
 fn application_counts(app: &AppView) -> ApplicationCounts {
-    let up = app.instances().filter(|(_, instance)| instance.registration().served_status() == Status::Up);
-    ApplicationCounts { instances: app.instance_count(), up: up.count() }
+    ApplicationCounts { instances: app.instance_count(), up: app.statuses().count(Status::Up) as usize }
 }
 
 fn row(scanned: ScannedInstance<'_>, label: String, clock: HealthClock) -> InstanceRow<'_> {
     let registration = scanned.instance.registration();
     let terms = registration.lease_terms();
-    let version = scanned.summary.version().map(str::to_owned);
+    let version = scanned.version().map(str::to_owned);
     let origin = registration.override_origin.as_deref();
     let (overridden_by, override_reason) =
         origin.map(|origin| author_and_reason(&origin.author)).unwrap_or_default();
@@ -190,12 +190,12 @@ fn row(scanned: ScannedInstance<'_>, label: String, clock: HealthClock) -> Insta
         app: scanned.app.as_str().into(),
         id: scanned.id.as_str().into(),
         label,
-        host: scanned.summary.host_name,
-        ip: scanned.summary.ip_addr,
+        host: scanned.summary.host_name.to_owned(),
+        ip: scanned.summary.ip_addr.to_owned(),
         port: scanned.summary.port,
         secure_port: scanned.summary.secure_port,
-        vip: scanned.summary.vip_address,
-        zone: scanned.summary.zone,
+        vip: scanned.summary.vip_address.map(str::to_owned),
+        zone: scanned.summary.zone.map(str::to_owned),
         version,
         status: registration.served_status().as_str().into(),
         health: scanned.health,
@@ -232,9 +232,10 @@ impl IdShortener {
     }
 
     fn from_ids(ids: &[&str]) -> Self {
-        let hosts: BTreeSet<&str> = ids.iter().map(|id| host(id)).collect();
-        let by_host = hosts.len() == ids.len() && !hosts.contains("");
-        let names: Vec<&str> = ids.iter().map(|id| if by_host { host(id) } else { id }).collect();
+        let hosts: Vec<&str> = ids.iter().map(|id| host(id)).collect();
+        let distinct: HashSet<&str> = hosts.iter().copied().collect();
+        let by_host = distinct.len() == ids.len() && !distinct.contains("");
+        let names = if by_host { &hosts } else { ids };
         let Some((first, others)) = names.split_first().filter(|(_, others)| !others.is_empty()) else {
             return Self { by_host, prefix_len: 0, suffix_len: 0 };
         };
@@ -279,7 +280,7 @@ impl IdShortener {
 }
 
 fn host(id: &str) -> &str {
-    id.split(':').next().unwrap_or_default()
+    id.split_once(':').map_or(id, |(host, _)| host)
 }
 
 /// Returns the last character boundary at or before `at`.

@@ -58,7 +58,7 @@ impl CurrentInstances {
             current.counts.up += u32::from(it.health == InstanceHealth::Up || is_unrecorded);
             current.overdue_since_ms.extend(is_unrecorded.then(|| it.changed_ms()));
             let registered_ms = it.registration().lease.registered_ms;
-            current.versions.extend(it.summary.version().map(|version| (version.to_owned(), registered_ms)));
+            current.versions.extend(it.version().map(|version| (version.to_owned(), registered_ms)));
         }
         current
     }

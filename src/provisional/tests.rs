@@ -63,7 +63,7 @@ impl TestNode {
 
     fn listed(&mut self) -> String {
         let provisional = self.view();
-        let instances = provisional.view.instances_after(None);
+        let instances = provisional.view.applications().flat_map(|app| app.named_instances());
         let listed: Vec<_> =
             instances.map(|(_, id, instance)| format!("{id}:{}", instance.registration().status)).collect();
         listed.join(" ")

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use foldhash::fast::RandomState;
-use rs_registry_core::registry::{AppName, Host, InstanceKey};
+use rs_registry_core::registry::{AppName, InstanceKey};
 use rs_registry_core::view::{AppView, View};
 use rs_registry_support::runtime::lock;
 use tokio::time::Instant;
@@ -90,10 +90,7 @@ impl IndexContents {
             }
             let mut addresses = Vec::with_capacity(app.instance_count());
             for (id, instance) in app.instances() {
-                let Host::Address(address) = instance.registration().instance.summary().endpoint().host
-                else {
-                    continue;
-                };
+                let Some(address) = instance.registration().instance.summary().ip() else { continue };
                 // Most addresses have one instance.
                 let keys = by_address.entry(address).or_insert_with(|| Vec::with_capacity(1));
                 keys.push(InstanceKey::new(app.name().clone(), id.clone()));

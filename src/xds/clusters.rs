@@ -141,9 +141,9 @@ impl ClusterOptions {
             outlier_detection = outlier_detection.or_else(|| value("outlier_detection"));
             if endpoint.is_secure && !is_for_grpc {
                 options.has_tls = true;
-                options.tls_host_ips.extend(upstream_tls::host_ip(&summary.host_name));
+                options.tls_host_ips.extend(upstream_tls::host_ip(summary.host_name));
             }
-            options.has_versions |= summary.version().is_some();
+            options.has_versions |= summary.has_version();
             instances += 1;
             grpc_only += usize::from(endpoint.port.is_some() && endpoint.port == endpoint.grpc_port);
         }

@@ -169,7 +169,7 @@ fn eligible_instances<'r>(
         };
         let registered_ms = registration.lease.registered_ms;
         let locality = (region.unwrap_or_default().into(), zone.unwrap_or_default().into());
-        let host_name = if has_tls && !client.is_grpc { summary.host_name } else { String::new() };
+        let host_name = if has_tls && !client.is_grpc { summary.host_name.to_owned() } else { String::new() };
         let document = &registration.instance;
         let candidate =
             EligibleInstance { document, locality, is_up, weight, registered_ms, has_tls, host_name };

@@ -762,7 +762,7 @@ fn digest_is_reused_only_while_its_application_is_unchanged_and_renewing() {
     world.registry.register(key, instance.into(), None, Origin::Client, &mut changes);
     let after = before.update(&changes, 2);
     let [Some(orders), Some(pay)] = &digests(&after, START_MS)[..] else { panic!("both are steady") };
-    assert_eq!(orders.row.counts.up, 3);
+    assert_eq!(orders.row.counts().up, 3);
     assert!(old[1].as_ref().is_some_and(|old| Arc::ptr_eq(old, pay)));
     assert!(digests(&after, START_MS + 61_000).iter().all(Option::is_none));
 }

@@ -1,7 +1,9 @@
 //! Query parameters of the instance list.
 
+use std::borrow::Cow;
+
 use rs_registry_api::instances::InstanceHealth;
-use rs_registry_core::registry::AppName;
+use rs_registry_core::registry::{AppName, redact_value};
 
 use super::SortColumn;
 use crate::alerting::scan::ScannedInstance;
@@ -140,17 +142,16 @@ impl InstanceQuery {
         let summary = &scanned.summary;
         self.app.as_deref().is_none_or(|app| scanned.app.as_str() == app)
             && (self.health_states.is_empty() || self.health_states.contains(&scanned.health))
-            && self.zone.as_ref().is_none_or(|zone| summary.zone.as_deref().unwrap_or_default() == zone)
+            && self.zone.as_ref().is_none_or(|zone| summary.zone.unwrap_or_default() == zone)
             && self.host.as_ref().is_none_or(|host| {
-                [&summary.host_name, &summary.ip_addr].iter().any(|name| name.to_lowercase() == *host)
+                [summary.host_name, summary.ip_addr].iter().any(|name| lowercase(name) == *host)
             })
             && self
                 .overridden
                 .is_none_or(|expected| scanned.instance.registration().overridden.is_some() == expected)
-            && self
-                .metadata
-                .iter()
-                .all(|(name, value)| summary.metadata_value(name).unwrap_or_default() == value)
+            && self.metadata.iter().all(|(name, value)| {
+                redact_value(name, summary.metadata_value(name).unwrap_or_default()) == *value
+            })
             && self.terms.iter().all(|term| term.matches(scanned))
     }
 }
@@ -187,43 +188,64 @@ impl SearchTerm {
 
     fn matches(&self, scanned: &ScannedInstance<'_>) -> bool {
         let summary = &scanned.summary;
-        let metadata = || summary.metadata.iter();
         match self {
             Self::Word(word) => {
-                let vip = summary.vip_address.as_deref().unwrap_or_default();
-                let zone = summary.zone.as_deref().unwrap_or_default();
+                let vip = summary.vip_address.unwrap_or_default();
+                let zone = summary.zone.unwrap_or_default();
                 let texts = [
                     scanned.app.as_str(),
                     scanned.id.as_str(),
-                    &summary.host_name,
-                    &summary.ip_addr,
+                    summary.host_name,
+                    summary.ip_addr,
                     vip,
                     zone,
                 ];
-                let values = metadata().map(|(_, value)| value.as_str());
-                texts.into_iter().chain(values).any(|text| text.to_lowercase().contains(word))
+                texts.into_iter().any(|text| contains_word(text, word))
+                    || summary.metadata().any(|(name, value)| value_contains_word(name, value, word))
                     || word.rsplit_once(':').is_some_and(|(host, port)| has_address(scanned, host, port))
             }
             Self::Pair(name, value) => {
-                let has_prefix = |text: &str| text.to_lowercase().starts_with(value);
+                let has_prefix = |text: &str| lowercase(text).starts_with(value);
                 let matches_builtin_field = match name.as_str() {
-                    "zone" => return has_prefix(summary.zone.as_deref().unwrap_or_default()),
+                    "zone" => return has_prefix(summary.zone.unwrap_or_default()),
                     "status" => health_name_starts_with(scanned.health, value),
                     "app" => has_prefix(scanned.app.as_str()),
-                    "host" => has_prefix(&summary.host_name) || has_prefix(&summary.ip_addr),
+                    "host" => has_prefix(summary.host_name) || has_prefix(summary.ip_addr),
                     _ => false,
                 };
                 matches_builtin_field
-                    || metadata().any(|(key, actual)| key.to_lowercase() == *name && has_prefix(actual))
+                    || summary.metadata().any(|(key, actual)| {
+                        lowercase(key) == *name && has_prefix(&redact_value(key, actual))
+                    })
             }
         }
     }
+}
+
+fn lowercase(text: &str) -> Cow<'_, str> {
+    // A fold without short-circuiting is auto-vectorized.
+    let is_lowercase =
+        text.bytes().fold(true, |all, byte| all & byte.is_ascii() & !byte.is_ascii_uppercase());
+    if is_lowercase { Cow::Borrowed(text) } else { Cow::Owned(text.to_lowercase()) }
+}
+
+/// `word` is lowercase.
+fn contains_word(text: &str, word: &str) -> bool {
+    let may_match = text.len() >= word.len() || !text.is_ascii();
+    may_match && lowercase(text).contains(word)
+}
+
+/// Searches the value as it is displayed, so that a search cannot reveal a secret. Redaction is slow, and adds only
+/// asterisks, so it is skipped for a value that cannot match.
+fn value_contains_word(name: &str, value: &str, word: &str) -> bool {
+    let may_match = contains_word(value, word) || word.contains('*');
+    may_match && contains_word(&redact_value(name, value), word)
 }
 
 /// Matches an address while it is typed, so the port may be incomplete.
 fn has_address(scanned: &ScannedInstance<'_>, host: &str, port: &str) -> bool {
     let summary = &scanned.summary;
     let host = host.trim_matches(['[', ']']);
-    [&summary.host_name, &summary.ip_addr].iter().any(|own| own.to_lowercase().ends_with(host))
+    [summary.host_name, summary.ip_addr].iter().any(|own| lowercase(own).ends_with(host))
         && [summary.port, summary.secure_port].iter().flatten().any(|own| own.to_string().starts_with(port))
 }

@@ -17,7 +17,7 @@ fn view() -> View {
     ] {
         let document = json!({"instance": {
             "instanceId": id, "hostName": format!("{id}.Example.org"), "app": app, "ipAddr": "10.0.0.1",
-            "status": status, "metadata": {"zone": zone, "build": format!("7-{id}")},
+            "status": status, "metadata": {"zone": zone, "build": format!("7-{id}"), "password": "hunter2", "team": "ŻÓŁW"},
             "dataCenterInfo": {
                 "@class": "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo", "name": "MyOwn",
             },
@@ -85,6 +85,22 @@ fn instances_are_searched_filtered_sorted_and_paged() {
         ("offset=4", &[]),
     ] {
         assert_eq!(ids(query), expected, "{query}");
+    }
+}
+
+#[test]
+fn search_sees_metadata_as_it_is_displayed() {
+    for (query, matches) in [
+        ("q=hunter", 0),
+        ("q=password%3Dh", 0),
+        ("meta.password=hunter2", 0),
+        ("q=***", 4),
+        ("q=password%3D*", 4),
+        ("meta.password=******", 4),
+        ("q=żół", 4),
+        ("q=TEAM%3Dżó", 4),
+    ] {
+        assert_eq!(ids(query).len(), matches, "{query}");
     }
 }
 

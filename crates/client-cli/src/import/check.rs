@@ -203,7 +203,7 @@ pub(crate) fn check_registry(merged: &ImportReconciler, report: &mut Report) {
 }
 
 fn shared_addresses(merged: &ImportReconciler, report: &mut Report) {
-    let summaries: Vec<(&InstanceKey, InstanceSummary)> =
+    let summaries: Vec<(&InstanceKey, InstanceSummary<'_>)> =
         merged.newest_entries().map(|(key, listed)| (key, listed.registration.instance.summary())).collect();
     for (address, keys) in duplicate_addresses(summaries.iter().map(|(key, summary)| (*key, summary))) {
         let names = abbreviate(keys.iter().map(|key| printable_name(&key.to_string())));

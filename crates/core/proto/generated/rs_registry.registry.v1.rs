@@ -85,25 +85,6 @@ pub struct InstanceAddresses {
     #[prost(message, optional, tag = "9")]
     pub secure_port: ::core::option::Option<Port>,
 }
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct InstanceSummary {
-    #[prost(string, tag = "2")]
-    pub host_name: ::prost::alloc::string::String,
-    #[prost(string, tag = "4")]
-    pub ip_addr: ::prost::alloc::string::String,
-    #[prost(message, optional, tag = "8")]
-    pub port: ::core::option::Option<Port>,
-    #[prost(message, optional, tag = "9")]
-    pub secure_port: ::core::option::Option<Port>,
-    #[prost(message, repeated, tag = "12")]
-    pub amazon: ::prost::alloc::vec::Vec<Pair>,
-    #[prost(message, repeated, tag = "15")]
-    pub metadata: ::prost::alloc::vec::Vec<Pair>,
-    #[prost(string, optional, tag = "21")]
-    pub vip_address: ::core::option::Option<::prost::alloc::string::String>,
-    #[prost(string, optional, tag = "22")]
-    pub secure_vip_address: ::core::option::Option<::prost::alloc::string::String>,
-}
 /// The data that the registry adds to a document. Times are epoch milliseconds.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Lease {

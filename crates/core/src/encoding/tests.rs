@@ -15,7 +15,7 @@ use crate::eureka::arbitrary::{registration, text};
 use crate::registry::arbitrary::{START_MS, command, key_of};
 use crate::registry::{
     Author, ClientPath, CommandOutcome, DeclaredStatus, DeltaEntry, EncodedInstance, InstanceKey, Metadata,
-    Origin, Registry, Status, VipAddresses,
+    Misconfiguration, Origin, Registry, Status, VipAddresses,
 };
 
 fn any_command() -> impl Strategy<Value = Command> {
@@ -155,9 +155,29 @@ proptest! {
         prop_assert_eq!(validated.is_ok(), decoded.is_some());
         if let Ok(instance) = validated {
             let summary = instance.summary();
-            prop_assert_eq!(instance.vips().vip_address, summary.vip_address.as_deref());
-            prop_assert_eq!(instance.zone(), summary.zone.as_deref());
-            prop_assert_eq!(instance.version(), summary.version());
+            let message = message::Instance::decode(&*bytes).unwrap();
+            let enabled = |port: Option<message::Port>| port.filter(|port| port.enabled).map(|port| port.number);
+            let value = |pairs: &[message::Pair], name: &str| {
+                let values = pairs.iter().filter(|pair| pair.name == name).map(|pair| pair.value.trim().to_owned());
+                values.into_iter().find(|value| !value.is_empty())
+            };
+            let zone = value(&message.metadata, "zone").or(value(&message.amazon, "availability-zone"));
+            prop_assert_eq!((summary.host_name, summary.ip_addr), (&*message.host_name, &*message.ip_addr));
+            prop_assert_eq!((summary.port, summary.secure_port), (enabled(message.port), enabled(message.secure_port)));
+            prop_assert_eq!(summary.vip_address, message.vip_address.as_deref());
+            prop_assert_eq!(summary.secure_vip_address, message.secure_vip_address.as_deref());
+            prop_assert_eq!(summary.zone, zone.as_deref());
+            prop_assert!(summary.metadata().eq(message.metadata.iter().map(|pair| (&*pair.name, &*pair.value))));
+            for pair in &message.metadata {
+                prop_assert_eq!(summary.metadata_value(&pair.name).map(str::to_owned), value(&message.metadata, &pair.name));
+            }
+            prop_assert_eq!(instance.vips().vip_address, summary.vip_address);
+            prop_assert_eq!(summary.has_version(), value(&message.metadata, "version").is_some());
+            let mut registration = parts[0].clone();
+            registration.instance = instance.clone();
+            prop_assert_eq!(registration.lease_terms_from(&summary), registration.lease_terms());
+            prop_assert!(Misconfiguration::from_instance_summary(&summary).eq(Misconfiguration::of(&instance.decode())));
+            prop_assert_eq!(instance.version(), summary.metadata_value("version"));
             prop_assert_eq!(instance.ip_addr_and_port().1, summary.endpoint().port);
         }
     }

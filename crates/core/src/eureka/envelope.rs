@@ -1,5 +1,7 @@
 //! Encodes response bodies: the `applications` and `application` envelopes around instances.
 
+use std::borrow::Borrow;
+
 use super::format::WireFormat;
 use super::json::encode::{compact_instance, instance, scalar};
 use super::xml::writer as xml_encode;
@@ -34,6 +36,40 @@ pub fn instance_fragment(format: WireFormat, registration: &Registration, out: &
     }
 }
 
+/// How an application is encoded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ApplicationLayout {
+    /// As in a page of applications.
+    Listed(WireFormat),
+    /// As the root of an indented XML document.
+    XmlRoot,
+}
+
+impl ApplicationLayout {
+    /// The layout within [`application_wrapper`].
+    pub fn of_document(format: WireFormat) -> Self {
+        if format == WireFormat::Xml { Self::XmlRoot } else { Self::Listed(format) }
+    }
+
+    pub fn format(self) -> WireFormat {
+        match self {
+            Self::Listed(format) => format,
+            Self::XmlRoot => WireFormat::Xml,
+        }
+    }
+}
+
+/// Where a run of instances is in its application.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PartPosition {
+    pub is_first: bool,
+    pub is_last: bool,
+}
+
+impl PartPosition {
+    pub const WHOLE: Self = Self { is_first: true, is_last: true };
+}
+
 /// Appends an application; belongs between [`applications_header`] and [`applications_trailer`].
 pub fn application_fragment<'r>(
     format: WireFormat,
@@ -41,11 +77,25 @@ pub fn application_fragment<'r>(
     instances: impl Iterator<Item = &'r Registration>,
     out: &mut dyn TextSink,
 ) {
-    match format {
-        WireFormat::Json | WireFormat::CompactJson => json_application(format, name, instances, out),
-        WireFormat::Xml | WireFormat::CompactXml => {
-            xml_application(format, name, instances, APPLICATION_LEVEL, out);
+    application_part(ApplicationLayout::Listed(format), name, PartPosition::WHOLE, instances, out);
+}
+
+/// Appends a run of instances. Joined by [`applications_separator`], non-empty runs form the application.
+pub fn application_part(
+    layout: ApplicationLayout,
+    name: &AppName,
+    position: PartPosition,
+    instances: impl Iterator<Item = impl Borrow<Registration>>,
+    out: &mut dyn TextSink,
+) {
+    match layout {
+        ApplicationLayout::Listed(format @ (WireFormat::Json | WireFormat::CompactJson)) => {
+            json_application(format, name, position, instances, out);
         }
+        ApplicationLayout::Listed(format @ (WireFormat::Xml | WireFormat::CompactXml)) => {
+            xml_application(format, name, position, instances, APPLICATION_LEVEL, out);
+        }
+        ApplicationLayout::XmlRoot => xml_application(WireFormat::Xml, name, position, instances, 0, out),
     }
 }
 
@@ -102,34 +152,18 @@ pub fn application_document<'r>(
     name: &AppName,
     instances: impl Iterator<Item = &'r Registration>,
 ) -> Vec<u8> {
-    let mut out = Vec::new();
-    write_application_document(format, name, instances, &mut out);
+    let (header, trailer) = application_wrapper(format);
+    let mut out = header.to_vec();
+    application_part(ApplicationLayout::of_document(format), name, PartPosition::WHOLE, instances, &mut out);
+    out.extend_from_slice(trailer);
     out
 }
 
-/// Like [`application_document`], but writes to `out`.
-pub fn write_application_document<'r>(
-    format: WireFormat,
-    name: &AppName,
-    instances: impl Iterator<Item = &'r Registration>,
-    out: &mut dyn TextSink,
-) {
-    match application_wrapper(format) {
-        Some((header, trailer)) => {
-            out.buffer().extend_from_slice(header);
-            application_fragment(format, name, instances, out);
-            out.buffer().extend_from_slice(trailer);
-        }
-        None => xml_application(format, name, instances, 0, out),
-    }
-}
-
-/// The header and trailer that turn an [`application_fragment`] into an [`application_document`]. XML has none,
-/// because its document is indented differently.
-pub const fn application_wrapper(format: WireFormat) -> Option<(&'static [u8], &'static [u8])> {
+/// The header and the trailer of an [`application_document`].
+pub const fn application_wrapper(format: WireFormat) -> (&'static [u8], &'static [u8]) {
     match format {
-        WireFormat::Json | WireFormat::CompactJson => Some((b"{\"application\":", b"}")),
-        WireFormat::Xml | WireFormat::CompactXml => None,
+        WireFormat::Json | WireFormat::CompactJson => (b"{\"application\":", b"}"),
+        WireFormat::Xml | WireFormat::CompactXml => (b"", b""),
     }
 }
 
@@ -150,47 +184,57 @@ pub fn instance_document(format: WireFormat, registration: &Registration) -> Vec
     out
 }
 
-fn json_application<'r>(
+fn json_application(
     format: WireFormat,
     name: &AppName,
-    instances: impl Iterator<Item = &'r Registration>,
+    position: PartPosition,
+    instances: impl Iterator<Item = impl Borrow<Registration>>,
     out: &mut dyn TextSink,
 ) {
-    out.buffer().extend_from_slice(b"{\"name\":");
-    scalar(name.as_str(), out.buffer());
-    out.buffer().extend_from_slice(b",\"instance\":[");
+    if position.is_first {
+        out.buffer().extend_from_slice(b"{\"name\":");
+        scalar(name.as_str(), out.buffer());
+        out.buffer().extend_from_slice(b",\"instance\":[");
+    }
     for (index, registration) in instances.enumerate() {
         let buffer = out.buffer();
         if index > 0 {
             buffer.push(b',');
         }
-        instance_fragment(format, registration, buffer);
+        instance_fragment(format, registration.borrow(), buffer);
     }
-    out.buffer().extend_from_slice(b"]}");
+    if position.is_last {
+        out.buffer().extend_from_slice(b"]}");
+    }
 }
 
-fn xml_application<'r>(
+fn xml_application(
     format: WireFormat,
     name: &AppName,
-    instances: impl Iterator<Item = &'r Registration>,
+    position: PartPosition,
+    instances: impl Iterator<Item = impl Borrow<Registration>>,
     level: usize,
     out: &mut dyn TextSink,
 ) {
-    let mut xml = xml_writer(format, level, out.buffer());
-    xml.open("application", "");
-    xml.text("name", name.as_str());
+    if position.is_first {
+        let mut xml = xml_writer(format, level, out.buffer());
+        xml.open("application", "");
+        xml.text("name", name.as_str());
+    }
     for registration in instances {
         let mut xml = xml_writer(format, level + 1, out.buffer());
         if format == WireFormat::CompactXml {
-            xml_encode::compact_instance(registration, &mut xml);
+            xml_encode::compact_instance(registration.borrow(), &mut xml);
         } else {
-            xml_encode::instance(registration, &mut xml);
+            xml_encode::instance(registration.borrow(), &mut xml);
         }
     }
-    let buffer = out.buffer();
-    xml_writer(format, level + 1, buffer).close("application");
-    if level == 0 {
-        trim_trailing_newline(buffer);
+    if position.is_last {
+        let buffer = out.buffer();
+        xml_writer(format, level + 1, buffer).close("application");
+        if level == 0 {
+            trim_trailing_newline(buffer);
+        }
     }
 }
 

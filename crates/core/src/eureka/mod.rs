@@ -9,6 +9,7 @@
 //! * Responses: a page of applications consists of an [`applications_header`], [`application_fragment`]s
 //!   joined by [`applications_separator`], and an [`applications_trailer`]. [`application_document`],
 //!   [`instance_document`] and [`encode_batch_response`] each encode a complete body.
+//! * Prometheus: [`prometheus_target`] encodes an instance with the labels of `eureka_sd_configs`.
 //! * Outgoing requests: [`OutgoingBatch`] accumulates changes to replicate; [`decode_batch_response`] and
 //!   [`decode_applications`] decode the responses. [`decode_dump`] decodes a response saved to a file.
 //!
@@ -25,6 +26,7 @@ mod envelope;
 mod format;
 mod json;
 pub mod negotiate;
+mod prometheus;
 mod replication;
 mod status_counts;
 #[cfg(test)]
@@ -38,14 +40,15 @@ pub use decode::{
 };
 pub use document::{DeclaredDataCenter, InstanceDocument};
 pub use envelope::{
-    TextSink, application_document, application_fragment, application_wrapper, applications_header,
-    applications_separator, applications_trailer, instance_document, instance_fragment,
-    write_application_document,
+    ApplicationLayout, PartPosition, TextSink, application_document, application_fragment, application_part,
+    application_wrapper, applications_header, applications_separator, applications_trailer,
+    instance_document, instance_fragment,
 };
 pub use format::{RequestFormat, WireFormat};
 pub use negotiate::{
     NotAcceptable, UnsupportedMediaType, accepts_gzip, charset, request_format, response_format,
 };
+pub use prometheus::prometheus_target;
 pub use replication::applications::{
     InvalidInstance, ListedInstance, MAX_APPLICATIONS_BYTES, MAX_LISTED_INSTANCES, decode_applications,
     decode_listed_instance, printable_name,
@@ -66,8 +69,6 @@ pub use validation::{
     DirtyTimeOutOfRange, InvalidRegistration, MAX_DURATION_SECS, MAX_RENEWAL_INTERVAL_SECS, MAX_VIP_NAMES,
     ValidatedInstance, check_dirty_time, stored_size,
 };
-pub use xml::names::{
-    MAX_ELEMENT_NAME_CHARS, MetadataNameTooLong, check_metadata_names, encode as element_name,
-};
+pub use xml::names::{MAX_ELEMENT_NAME_CHARS, MetadataNameTooLong, check_metadata_names};
 
 pub use crate::registry::MAX_INSTANCE_BYTES;

@@ -7,9 +7,9 @@ use prost::Message;
 use super::encoded_instance::EncodedInstance;
 use super::endpoint::scoped_ipv6;
 use super::raw_fields::text_fields;
+use super::summary::IP_ADDR_FIELD;
 use crate::encoding::message;
 
-const IP_ADDR_FIELD: u32 = 4;
 /// The secure one first.
 const HEALTH_CHECK_URL_FIELDS: [u32; 2] = [20, 19];
 const PROBE_KEY: &str = "probe";

@@ -4,11 +4,11 @@
 
 use std::collections::VecDeque;
 
-use super::encoded_instance::InstanceSummary;
 use super::instance::Status;
 use super::lane::LaneApp;
 use super::lease::Registration;
 use super::name::{AppName, InstanceId};
+use super::summary::InstanceSummary;
 use super::vacancy::Vacancies;
 
 const MINUTE_MS: i64 = 60_000;
@@ -26,9 +26,9 @@ const MAX_ZONE_BYTES: usize = 256;
 /// The metadata key for an application's minimum instance count. A value of 0 marks a batch job.
 pub const MIN_INSTANCES_KEY: &str = "min-instances";
 
-impl InstanceSummary {
+impl InstanceSummary<'_> {
     pub fn min_instances(&self) -> Option<u32> {
-        self.metadata_value(MIN_INSTANCES_KEY)?.parse().ok()
+        self.min_instances?.parse().ok()
     }
 }
 
@@ -189,7 +189,7 @@ impl AppHistory {
             if last.lease.heartbeat.is_some() {
                 self.vacancies.add(last, &summary, now_ms);
             }
-            let zone = summary.zone.filter(|zone| zone.len() <= MAX_ZONE_BYTES).map(String::into_boxed_str);
+            let zone = summary.zone.filter(|zone| zone.len() <= MAX_ZONE_BYTES).map(Box::from);
             self.push_expired(ExpiredInstance { id: id.clone(), zone, at_ms: now_ms });
         }
     }

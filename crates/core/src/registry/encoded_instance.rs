@@ -12,19 +12,19 @@ use prost::Message;
 use super::instance::{Instance, Metadata, Status};
 use super::instance_message::{DecodeError, ValidatedFields, pairs_to_message};
 use super::name::AppName;
-use super::raw_fields::{RawField, raw_fields, text_fields};
+use super::raw_fields::{RawField, payloads, raw_fields, text_fields};
 use crate::encoding::message;
 
 // Field numbers of the `Instance` and `Pair` messages.
 const APP_FIELD: u32 = 3;
-const AMAZON_FIELD: u32 = 12;
-const METADATA_FIELD: u32 = 15;
-const VIP_FIELDS: [u32; 2] = [21, 22];
+pub(super) const AMAZON_FIELD: u32 = 12;
+pub(super) const METADATA_FIELD: u32 = 15;
+pub(super) const VIP_FIELDS: [u32; 2] = [21, 22];
 const PAIR_FIELDS: [u32; 2] = [1, 2];
 /// The strings that are validated in place. prost validates every other field, so this list need not be complete.
 const TEXT_FIELDS: [RangeInclusive<u32>; 2] = [1..=5, 16..=23];
 
-const VERSION_KEY: &str = "version";
+pub(super) const VERSION_KEY: &str = "version";
 
 /// The validated bytes of an instance document. Equality is bytewise, and clones share the allocation.
 #[derive(Clone, PartialEq, Eq)]
@@ -44,33 +44,6 @@ pub struct DeclaredStatus {
 pub struct VipAddresses<'i> {
     pub vip_address: Option<&'i str>,
     pub secure_vip_address: Option<&'i str>,
-}
-
-/// The instance fields shown in listings.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct InstanceSummary {
-    pub host_name: String,
-    pub ip_addr: String,
-    /// `None` if disabled. The same applies to `secure_port`.
-    pub port: Option<i32>,
-    pub secure_port: Option<i32>,
-    pub vip_address: Option<String>,
-    pub secure_vip_address: Option<String>,
-    /// The `zone` metadata that Spring Cloud sets, falling back to the AWS availability zone.
-    pub zone: Option<String>,
-    pub metadata: Vec<(String, String)>,
-}
-
-impl InstanceSummary {
-    /// The trimmed metadata value, or `None` if it is missing or blank.
-    pub fn metadata_value(&self, name: &str) -> Option<&str> {
-        value(borrowed(&self.metadata), name)
-    }
-
-    /// The application version from the `version` metadata.
-    pub fn version(&self) -> Option<&str> {
-        self.metadata_value(VERSION_KEY)
-    }
 }
 
 impl EncodedInstance {
@@ -155,45 +128,14 @@ impl EncodedInstance {
         VipAddresses { vip_address, secure_vip_address }
     }
 
-    /// Like [`InstanceSummary::zone`], without decoding.
-    pub fn zone(&self) -> Option<&str> {
-        zone(self.pairs(METADATA_FIELD), self.pairs(AMAZON_FIELD))
-    }
-
-    /// Like [`InstanceSummary::version`], without decoding.
+    /// The application version from the `version` metadata. Secrets are not redacted.
     pub fn version(&self) -> Option<&str> {
-        value(self.pairs(METADATA_FIELD), VERSION_KEY)
+        pair_value(self.bytes(), METADATA_FIELD, VERSION_KEY)
     }
 
     /// The metadata entries, without decoding. Secrets are not redacted.
     pub fn metadata(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.pairs(METADATA_FIELD)
-    }
-
-    fn pairs(&self, number: u32) -> impl Iterator<Item = (&str, &str)> {
-        let fields = raw_fields(self.bytes()).flatten().filter(move |field| field.number == number);
-        let pairs = fields.filter_map(|field| field.payload).map(|pair| text_fields(pair, PAIR_FIELDS));
-        pairs.map(|[name, value]| (name.unwrap_or_default(), value.unwrap_or_default()))
-    }
-
-    /// Decodes only the fields shown in listings.
-    pub fn summary(&self) -> InstanceSummary {
-        let summary = message::InstanceSummary::decode(self.bytes()).unwrap_or_default();
-        let enabled = |port: Option<message::Port>| port.filter(|port| port.enabled).map(|port| port.number);
-        let pairs = |pairs: Vec<message::Pair>| -> Vec<(String, String)> {
-            pairs.into_iter().map(|pair| (pair.name, pair.value)).collect()
-        };
-        let (amazon, metadata) = (pairs(summary.amazon), pairs(summary.metadata));
-        InstanceSummary {
-            host_name: summary.host_name,
-            ip_addr: summary.ip_addr,
-            port: enabled(summary.port),
-            secure_port: enabled(summary.secure_port),
-            vip_address: summary.vip_address,
-            secure_vip_address: summary.secure_vip_address,
-            zone: zone(borrowed(&metadata), borrowed(&amazon)).map(str::to_owned),
-            metadata,
-        }
+        pairs(self.bytes(), METADATA_FIELD)
     }
 }
 
@@ -207,17 +149,33 @@ fn is_valid_text(field: RawField<'_>) -> bool {
     }
 }
 
-fn borrowed(pairs: &[(String, String)]) -> impl Iterator<Item = (&str, &str)> {
-    pairs.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+/// The entries of the repeated `Pair` field `number` among `fields`.
+pub(super) fn pairs(fields: &[u8], number: u32) -> impl Iterator<Item = (&str, &str)> {
+    raw_pairs(fields, number).map(|[name, value]| (text(name), text(value)))
 }
 
-fn zone<'p, P: Iterator<Item = (&'p str, &'p str)>>(metadata: P, amazon: P) -> Option<&'p str> {
-    value(metadata, "zone").or_else(|| value(amazon, "availability-zone"))
+/// The first value of `name` that is not blank, trimmed.
+pub(super) fn pair_value<'f>(fields: &'f [u8], number: u32, name: &str) -> Option<&'f str> {
+    let mut matching = raw_pairs(fields, number).filter(|[key, _]| *key == name.as_bytes());
+    matching.find_map(|[_, value]| non_blank(value))
 }
 
-fn value<'p>(pairs: impl Iterator<Item = (&'p str, &'p str)>, name: &str) -> Option<&'p str> {
-    let matching = pairs.filter(|(key, _)| *key == name);
-    matching.map(|(_, value)| value.trim()).find(|value| !value.is_empty())
+fn raw_pairs(fields: &[u8], number: u32) -> impl Iterator<Item = [&[u8]; 2]> {
+    raw_fields(fields).flatten().filter(move |field| field.number == number).map(raw_pair)
+}
+
+/// The name and the value of a `Pair` field.
+pub(super) fn raw_pair(field: RawField<'_>) -> [&[u8]; 2] {
+    payloads(field.payload.unwrap_or_default(), PAIR_FIELDS).map(Option::unwrap_or_default)
+}
+
+/// The trimmed value, unless it is blank.
+pub(super) fn non_blank(value: &[u8]) -> Option<&str> {
+    Some(text(value).trim()).filter(|value| !value.is_empty())
+}
+
+fn text(bytes: &[u8]) -> &str {
+    str::from_utf8(bytes).unwrap_or_default()
 }
 
 impl From<&Instance> for EncodedInstance {

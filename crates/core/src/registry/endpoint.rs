@@ -4,7 +4,7 @@
 use std::net::{IpAddr, Ipv6Addr};
 
 use super::address::ip_address;
-use super::encoded_instance::InstanceSummary;
+use super::summary::InstanceSummary;
 
 /// The metadata keys under which grpc-spring publishes the gRPC port.
 const GRPC_PORT_KEYS: [&str; 2] = ["gRPC_port", "gRPC.port"];
@@ -31,24 +31,33 @@ pub enum Host {
     Name(Box<str>),
 }
 
-impl InstanceSummary {
-    pub fn endpoint(&self) -> Endpoint {
+impl InstanceSummary<'_> {
+    /// The address of [`Endpoint::host`], if it is not a name.
+    pub fn ip(&self) -> Option<IpAddr> {
         // A link-local address is only usable on its own link, so the host name takes precedence over it.
-        let ip_addr = scoped_ipv6(&self.ip_addr).filter(|address| !address.is_unicast_link_local());
-        let host = match ip_addr.filter(|address| !address.is_unspecified()) {
+        let ip_addr = scoped_ipv6(self.ip_addr).filter(|address| !address.is_unicast_link_local());
+        match ip_addr.filter(|address| !address.is_unspecified()) {
             Some(address) => Some(address.to_canonical()),
-            None => ip_address(&self.ip_addr, &self.host_name)
-                .or_else(|| scoped_ipv6(&self.host_name).map(|address| address.to_canonical())),
-        };
+            None => ip_address(self.ip_addr, self.host_name)
+                .or_else(|| scoped_ipv6(self.host_name).map(|address| address.to_canonical())),
+        }
+    }
+
+    /// See [`Endpoint::port`].
+    pub fn usable_port(&self) -> Option<u16> {
+        self.port.and_then(port).or_else(|| self.secure_port.and_then(port))
+    }
+
+    pub fn endpoint(&self) -> Endpoint {
         let (plain, secure) = (self.port.and_then(port), self.secure_port.and_then(port));
         Endpoint {
-            host: host.map_or_else(|| Host::Name(self.host_name.trim().into()), Host::Address),
-            port: plain.or(secure),
+            host: self.ip().map_or_else(|| Host::Name(self.host_name.trim().into()), Host::Address),
+            port: self.usable_port(),
             is_secure: plain.is_none() && secure.is_some(),
             secure_port: secure,
             grpc_port: GRPC_PORT_KEYS.iter().find_map(|name| port(self.metadata_value(name)?.parse().ok()?)),
             region: self.metadata_value("region").map(Box::from),
-            zone: self.zone.as_deref().map(Box::from),
+            zone: self.zone.map(Box::from),
             weight: self.metadata_value("weight").and_then(weight).unwrap_or(1.0),
         }
     }

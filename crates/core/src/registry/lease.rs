@@ -7,6 +7,7 @@ use super::heartbeat::Heartbeat;
 use super::instance::{Instance, Origin, Status};
 use super::mark::ProbeMark;
 use super::overrides::{OverrideLifetime, OverrideOrigin};
+use super::summary::InstanceSummary;
 
 /// Eureka's `actionType`: how a client applies a delta entry to its cache.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -241,8 +242,16 @@ impl Registration {
 
     /// Decodes part of the document, so keep it off the renewal path.
     pub fn lease_terms(&self) -> LeaseTerms {
-        let interval_ms = u64::from(self.instance.declared().renewal_interval_secs) * 1000;
-        LeaseTerms { interval_ms, duration_ms: self.lease.duration_ms }
+        self.terms_with_interval(self.instance.declared().renewal_interval_secs)
+    }
+
+    /// [`Self::lease_terms`] for a caller that has already read the document.
+    pub fn lease_terms_from(&self, summary: &InstanceSummary<'_>) -> LeaseTerms {
+        self.terms_with_interval(summary.renewal_interval_secs)
+    }
+
+    fn terms_with_interval(&self, interval_secs: u32) -> LeaseTerms {
+        LeaseTerms { interval_ms: u64::from(interval_secs) * 1000, duration_ms: self.lease.duration_ms }
     }
 }
 

@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 
-use super::encoded_instance::InstanceSummary;
-use super::endpoint::{Endpoint, Host};
 use super::instance::{Instance, Port};
 use super::lease::LeaseTerms;
+use super::summary::InstanceSummary;
 
 /// A mistake in a single registration. `Display` describes it, and [`Self::advice`] says how to fix it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,10 +27,8 @@ impl Misconfiguration {
     }
 
     /// Like [`Self::of`], but avoids decoding the whole document.
-    pub fn from_instance_summary(
-        summary: &InstanceSummary,
-        terms: LeaseTerms,
-    ) -> impl Iterator<Item = Self> + use<> {
+    pub fn from_instance_summary(summary: &InstanceSummary<'_>) -> impl Iterator<Item = Self> + use<> {
+        let terms = LeaseTerms::from_secs(summary.renewal_interval_secs, summary.duration_secs);
         Self::find(terms, summary.port, summary.secure_port)
     }
 
@@ -80,24 +77,20 @@ impl fmt::Display for Misconfiguration {
     }
 }
 
-impl InstanceSummary {
+impl InstanceSummary<'_> {
     /// The IP address and port that no other instance should have.
     ///
     /// Ignores loopback addresses, which are not unique across hosts. Also ignores the secure port if the plain
     /// port is enabled, because it is often left at the default of 443.
     pub fn exclusive_address(&self) -> Option<SocketAddr> {
-        match self.endpoint() {
-            Endpoint { host: Host::Address(ip), port: Some(port), .. } if !ip.is_loopback() => {
-                Some(SocketAddr::new(ip, port))
-            }
-            _ => None,
-        }
+        let ip = self.ip().filter(|ip| !ip.is_loopback())?;
+        Some(SocketAddr::new(ip, self.usable_port()?))
     }
 }
 
 /// Groups instances by [address](InstanceSummary::exclusive_address) and returns the groups with more than one member.
 pub fn duplicate_addresses<'s, T>(
-    instances: impl IntoIterator<Item = (T, &'s InstanceSummary)>,
+    instances: impl IntoIterator<Item = (T, &'s InstanceSummary<'s>)>,
 ) -> BTreeMap<SocketAddr, Vec<T>> {
     let mut by_address: BTreeMap<SocketAddr, Vec<T>> = BTreeMap::new();
     for (instance, summary) in instances {
@@ -148,8 +141,8 @@ mod tests {
 
     #[test]
     fn duplicate_detection_uses_only_the_effective_endpoint() {
-        let summary = |ip_addr: &str, port| InstanceSummary {
-            ip_addr: ip_addr.to_owned(),
+        let summary = |ip_addr, port| InstanceSummary {
+            ip_addr,
             port: Some(port),
             secure_port: Some(443),
             ..InstanceSummary::default()

@@ -40,6 +40,7 @@ mod replacements;
 mod secrets;
 mod self_preservation;
 mod state_hash;
+mod summary;
 #[cfg(test)]
 mod tests;
 mod time;
@@ -57,7 +58,7 @@ pub use app_history::{AppHistory, ExpiredInstance, MIN_INSTANCES_KEY, RECENT_WIN
 pub use application_health::{ApplicationHealth, HealthContribution, HealthCounter, Liveness, RECENT_LOSS};
 pub use apply::{CommandOutcome, MAX_CONFLICT_BYTES, limit_conflict_documents};
 pub use delta::{DELTA_MAX_ENTRIES, DELTA_RETENTION_MS, Delta, DeltaEntry};
-pub use encoded_instance::{DeclaredStatus, EncodedInstance, InstanceSummary, VipAddresses};
+pub use encoded_instance::{DeclaredStatus, EncodedInstance, VipAddresses};
 pub use endpoint::{Endpoint, Host, scoped_ipv6};
 pub use expiry::{Deadline, DeadlineReason, ExpiryPolicy, HoldConditions, PreservationState, TimedFault};
 pub use health_state::{HealthKey, HealthRecord, HealthState, MAX_ALERT_RECORDS};
@@ -94,6 +95,7 @@ pub use self_preservation::{
     OverdueStats, PreservationScope, ScopeCounts, SelfPreservation, SelfPreservationSettings,
 };
 pub use state_hash::StateHash;
+pub use summary::InstanceSummary;
 pub use time::{LeaseTime, LogTime, Timestamp};
 pub use vacancy::{Successor, Vacancies, Vacancy, replaceable_from_ms};
 

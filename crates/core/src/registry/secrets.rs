@@ -10,9 +10,9 @@ use std::borrow::Cow;
 use std::net::Ipv4Addr;
 use std::ops::Range;
 
-use super::encoded_instance::InstanceSummary;
 use super::instance::{DataCenter, Instance, Metadata};
 use super::lease::Registration;
+use super::summary::InstanceSummary;
 
 pub const REDACTED: &str = "******";
 
@@ -363,16 +363,10 @@ impl Registration {
     }
 }
 
-impl InstanceSummary {
-    #[must_use]
-    pub fn redacted(mut self) -> Self {
-        for (name, value) in &mut self.metadata {
-            let redacted = redact_value(name, value);
-            if redacted != value.as_str() {
-                *value = redacted.into_owned();
-            }
-        }
-        self
+impl<'i> InstanceSummary<'i> {
+    /// The application version from the `version` metadata, as it may be displayed.
+    pub fn redacted_version(&self) -> Option<Cow<'i, str>> {
+        self.version.map(redact_text)
     }
 }
 

@@ -113,7 +113,7 @@ impl Vacancies {
         self.0.iter().any(|vacancy| vacancy.successor == Some(successor.hash))
     }
 
-    pub(super) fn add(&mut self, expired: &Registration, summary: &InstanceSummary, now_ms: i64) {
+    pub(super) fn add(&mut self, expired: &Registration, summary: &InstanceSummary<'_>, now_ms: i64) {
         let lease = &expired.lease;
         let interval_ms = expired.lease_terms().interval_ms;
         let is_failed_start = !lease.has_renewed();
@@ -132,8 +132,8 @@ impl Vacancies {
             expired_ms: now_ms,
             fillable_from_ms: fillable_from_ms.min(now_ms),
             is_failed_start,
-            zone: summary.zone.as_deref().and_then(label),
-            ip_addr: label(&summary.ip_addr).unwrap_or_default(),
+            zone: summary.zone.and_then(label),
+            ip_addr: label(summary.ip_addr).unwrap_or_default(),
             successor: None,
         });
     }

@@ -3,19 +3,17 @@
 use std::ops::Bound;
 use std::sync::{Arc, OnceLock};
 
-use bytes::Bytes;
 use imbl::OrdMap;
 
-use super::gzip::{self, Checksum, DeflatingSink};
+use super::fragments::{FragmentKind, FragmentList, FragmentSource};
 use super::heartbeat_order::HeartbeatOrder;
 use super::instance::InstanceView;
 use super::lanes::LaneMembership;
 use super::members::RoutableInstance;
-use super::page::{Page, PageEncoding, PerFormat};
-use crate::eureka::{
-    StatusCounts, TextSink, WireFormat, application_fragment, application_wrapper, applications_separator,
-    write_application_document,
-};
+use super::page::{Page, PageEncoding};
+use super::partitions::{Partition, PartitionedMap};
+use super::variants::PerFormat;
+use crate::eureka::{ApplicationLayout, StatusCounts, WireFormat, application_part};
 use crate::registry::{AppName, InstanceId, InstanceKey, LaneApp, Registration};
 
 /// An instance with its application name and ID.
@@ -25,8 +23,7 @@ pub type NamedInstance<'v> = (&'v AppName, &'v InstanceId, &'v InstanceView);
 #[derive(Debug)]
 pub struct AppView {
     name: AppName,
-    instances: OrdMap<InstanceId, Arc<InstanceView>>,
-    fragments: FragmentCache,
+    instances: PartitionedMap<InstanceId, Arc<InstanceView>>,
     documents: PerFormat<Page>,
     /// Boxed, because only the leader needs it.
     heartbeat_order: OnceLock<Box<HeartbeatOrder>>,
@@ -42,10 +39,9 @@ impl AppView {
         Self {
             lane_members: LaneMembership::new(&name),
             name,
-            instances: OrdMap::new(),
+            instances: PartitionedMap::new(),
             changed_at: 0,
             costs: 0,
-            fragments: FragmentCache::default(),
             documents: PerFormat::default(),
             heartbeat_order: OnceLock::new(),
             statuses: StatusCounts::default(),
@@ -57,7 +53,7 @@ impl AppView {
     }
 
     pub fn instance_count(&self) -> usize {
-        self.instances.len()
+        self.instance_map().len()
     }
 
     /// The log index of the last visible change. May be an overestimate after a restart or snapshot install.
@@ -79,10 +75,10 @@ impl AppView {
     }
 
     fn heartbeat_order(&self) -> &HeartbeatOrder {
-        self.heartbeat_order.get_or_init(|| Box::new(HeartbeatOrder::new(self.instances.values())))
+        self.heartbeat_order.get_or_init(|| Box::new(HeartbeatOrder::new(self.instance_map().values())))
     }
 
-    pub(super) fn statuses(&self) -> &StatusCounts {
+    pub fn statuses(&self) -> &StatusCounts {
         &self.statuses
     }
 
@@ -97,7 +93,7 @@ impl AppView {
     }
 
     pub(super) fn routable(&self) -> impl Iterator<Item = &RoutableInstance> {
-        self.instances.iter().filter_map(|(id, instance)| instance.routable(&self.name, id))
+        self.instance_map().iter().filter_map(|(id, instance)| instance.routable(&self.name, id))
     }
 
     /// Whether any routable instance has a gRPC port.
@@ -107,17 +103,17 @@ impl AppView {
 
     /// The instances, sorted by ID.
     pub fn instances(&self) -> impl Iterator<Item = (&InstanceId, &InstanceView)> {
-        self.instances.iter().map(|(id, instance)| (id, &**instance))
+        self.instance_map().iter().map(|(id, instance)| (id, &**instance))
     }
 
     pub(super) fn instance_map(&self) -> &OrdMap<InstanceId, Arc<InstanceView>> {
-        &self.instances
+        self.instances.entries()
     }
 
     /// The instances whose IDs sort after `id`.
-    pub(super) fn after<'a>(&'a self, id: &InstanceId) -> impl Iterator<Item = NamedInstance<'a>> + use<'a> {
+    fn after<'a>(&'a self, id: &InstanceId) -> impl Iterator<Item = NamedInstance<'a>> + use<'a> {
         let after = (Bound::Excluded(id.clone()), Bound::Unbounded);
-        self.instances.range(after).map(|(id, instance)| (&self.name, id, &**instance))
+        self.instance_map().range(after).map(|(id, instance)| (&self.name, id, &**instance))
     }
 
     /// The instances whose keys sort after `key`, or all of them for `None`.
@@ -137,11 +133,11 @@ impl AppView {
     }
 
     pub fn instance(&self, id: &str) -> Option<&InstanceView> {
-        self.instances.get(id).map(|instance| &**instance)
+        self.instance_map().get(id).map(|instance| &**instance)
     }
 
     pub fn instance_with_id(&self, id: &str) -> Option<(&InstanceId, &InstanceView)> {
-        self.instances.get_key_value(id).map(|(id, instance)| (id, &**instance))
+        self.instance_map().get_key_value(id).map(|(id, instance)| (id, &**instance))
     }
 
     /// Inserts an instance and returns the one it replaces.
@@ -168,37 +164,37 @@ impl AppView {
 
     /// The single-application response, uncompressed. Renewal times are as of the first encoding.
     pub(super) fn page(&self, format: WireFormat, encoding: PageEncoding) -> Page {
-        let encode_page = || {
-            if encoding == PageEncoding::Deflated
-                && let Some((header, trailer)) = application_wrapper(format)
-            {
-                return Page::from_deflated_fragments(format, header, std::iter::once(self), trailer);
-            }
-            let current = self.current();
-            Page::from_text(format, encoding, |out| {
-                write_application_document(format, &self.name, current.iter(), out)
-            })
-        };
-        self.documents.get_or_init(format, encode_page).clone()
+        self.documents.get_or_init(format, || Page::application(self, format, encoding)).clone()
     }
 
     pub(super) fn page_if_cached(&self, format: WireFormat) -> Option<Page> {
         self.documents.get(format).cloned()
     }
 
-    fn current(&self) -> Vec<Registration> {
-        self.current_matching(|_| true)
+    pub(super) fn partitions(&self) -> impl Iterator<Item = Partition<'_, InstanceId, Arc<InstanceView>>> {
+        self.instances.partitions()
+    }
+
+    pub(super) fn has_fragments(&self, format: WireFormat, encoding: PageEncoding) -> bool {
+        self.instances.is_cached(FragmentKind::listed(format), encoding)
+    }
+
+    /// The same instances, without retaining any cached encoding.
+    pub(super) fn without_fragments(&self) -> Self {
+        let mut copy = self.clone();
+        copy.instances.clear_fragments();
+        copy
     }
 
     /// The registrations that match `predicate`, with their current renewal times.
     pub(super) fn current_matching(&self, predicate: impl Fn(&Registration) -> bool) -> Vec<Registration> {
-        let matching = self.instances.values().filter(|instance| predicate(instance.registration()));
+        let matching = self.instance_map().values().filter(|instance| predicate(instance.registration()));
         matching.map(|instance| instance.current()).collect()
     }
 }
 
-/// Clones the instances but not the cached encodings. Updates are copy-on-write because the previous view
-/// still holds the original, so this is what invalidates the cache.
+/// Clones the instances and their fragments, but not the pages. Updates are copy-on-write because the previous view
+/// still holds the original, so this is what invalidates the pages.
 impl Clone for AppView {
     fn clone(&self) -> Self {
         Self {
@@ -208,7 +204,6 @@ impl Clone for AppView {
             costs: self.costs,
             statuses: self.statuses,
             lane_members: self.lane_members.clone(),
-            fragments: FragmentCache::default(),
             documents: PerFormat::default(),
             heartbeat_order: OnceLock::new(),
         }
@@ -216,112 +211,12 @@ impl Clone for AppView {
 }
 
 impl FragmentSource for AppView {
-    fn fragments(&self) -> &FragmentCache {
-        &self.fragments
-    }
-
-    fn encode(&self, format: WireFormat, out: &mut dyn TextSink) {
-        application_fragment(format, &self.name, self.current().iter(), out);
-    }
-}
-
-/// A group of one application's instances that is encoded as a single fragment.
-pub(super) trait FragmentSource {
-    fn fragments(&self) -> &FragmentCache;
-
-    /// Appends the application as it appears in an envelope, without a separator.
-    fn encode(&self, format: WireFormat, out: &mut dyn TextSink);
-}
-
-/// The cached encodings of a fragment. Compressing does not also cache the plain text, which is ten times
-/// larger and rarely needed, since most clients accept gzip.
-///
-/// A fragment is cached with its leading separator, which every position but the first needs. The first
-/// position uses a slice that skips it. All views in which the application is unchanged share the fragment,
-/// and envelopes that use it as a whole chunk share its bytes.
-#[derive(Debug, Default)]
-pub(super) struct FragmentCache {
-    plain: PerFormat<Bytes>,
-    deflated: PerFormat<DeflatedFragment>,
-}
-
-impl FragmentCache {
-    pub(super) fn is_cached(&self, format: WireFormat, encoding: PageEncoding) -> bool {
-        match encoding {
-            PageEncoding::Plain => self.plain.get(format).is_some(),
-            PageEncoding::Deflated | PageEncoding::Gzip => self.deflated.get(format).is_some(),
+    fn add_fragments(&self, layout: ApplicationLayout, list: &mut FragmentList) {
+        for partition in self.partitions() {
+            list.push(partition.fragments(), |out| {
+                let current = partition.entries().map(|(_, instance)| instance.current());
+                application_part(layout, &self.name, partition.position, current, out);
+            });
         }
     }
-}
-
-#[derive(Debug)]
-struct DeflatedFragment {
-    /// The separator, if any, as a stored block, followed by the deflated application.
-    bytes: Bytes,
-    without_separator: Checksum,
-    with_separator: Checksum,
-}
-
-/// Encodes the fragments of one envelope, reusing its buffers between them.
-#[derive(Default)]
-pub(super) struct FragmentEncoder {
-    text: Vec<u8>,
-    sink: DeflatingSink,
-}
-
-impl FragmentEncoder {
-    /// The uncompressed fragment, with a leading separator unless it is `first`.
-    pub(super) fn plain(
-        &mut self,
-        application: &impl FragmentSource,
-        format: WireFormat,
-        first: bool,
-    ) -> Bytes {
-        let separator = applications_separator(format);
-        let fragment = application.fragments().plain.get_or_init(format, || {
-            self.text.clear();
-            self.text.extend_from_slice(separator);
-            application.encode(format, &mut self.text);
-            Bytes::copy_from_slice(&self.text)
-        });
-        fragment.slice(if first { separator.len() } else { 0 }..)
-    }
-
-    /// Like [`Self::plain`], but deflated, with the checksum of the uncompressed text.
-    pub(super) fn deflated(
-        &mut self,
-        application: &impl FragmentSource,
-        format: WireFormat,
-        first: bool,
-    ) -> (Bytes, Checksum) {
-        let fragments = application.fragments();
-        let fragment = fragments.deflated.get_or_init(format, || self.deflate(application, format));
-        if first {
-            let separator_len = separator_block_len(applications_separator(format));
-            (fragment.bytes.slice(separator_len..), fragment.without_separator)
-        } else {
-            (fragment.bytes.clone(), fragment.with_separator)
-        }
-    }
-
-    fn deflate(&mut self, application: &impl FragmentSource, format: WireFormat) -> DeflatedFragment {
-        let separator = applications_separator(format);
-        if !separator.is_empty() {
-            self.sink.store_prefix(separator);
-        }
-        match application.fragments().plain.get(format) {
-            Some(plain) => self.sink.buffer().extend_from_slice(&plain[separator.len()..]),
-            None => application.encode(format, &mut self.sink),
-        }
-        let (bytes, without_separator) = self.sink.finish();
-        DeflatedFragment {
-            bytes,
-            without_separator,
-            with_separator: Checksum::of(separator).combine(without_separator),
-        }
-    }
-}
-
-fn separator_block_len(separator: &[u8]) -> usize {
-    if separator.is_empty() { 0 } else { gzip::STORED_OVERHEAD_BYTES + separator.len() }
 }

@@ -1,16 +1,19 @@
 //! Recent changes for Eureka delta fetches, grouped by application for encoding.
 
+use std::cmp::Reverse;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use imbl::OrdMap;
 
-use super::application::{FragmentCache, FragmentSource};
+use super::fragments::{FragmentKind, FragmentList, FragmentSource};
 use super::lanes::LaneMembership;
+use super::page::PageEncoding;
+use super::partitions::PartitionedMap;
 use super::usage::instance_cost;
-use crate::eureka::{TextSink, WireFormat, application_fragment};
+use crate::eureka::{ApplicationLayout, WireFormat, application_part};
 use crate::registry::{Action, AppName, InstanceId, InstanceKey, Registration};
 
-/// Delta entries grouped by application, so that a change re-encodes only its own application's entries.
+/// Delta entries grouped by application, so that a change re-encodes only entries of its own application.
 #[derive(Debug, Clone, Default)]
 pub(super) struct DeltaView {
     groups: OrdMap<AppName, Arc<DeltaGroup>>,
@@ -24,15 +27,29 @@ pub(super) struct DeltaView {
 #[derive(Debug)]
 pub(super) struct DeltaGroup {
     app: AppName,
-    /// By sequence, with the log index of each change.
-    entries: OrdMap<u64, (InstanceId, Arc<Registration>, u64)>,
+    entries: PartitionedMap<EntryKey, Entry>,
     /// The log index of the most recently added entry.
     latest_index: u64,
     lane_members: LaneMembership,
     costs: EntryCosts,
-    fragments: FragmentCache,
     /// See [`DeltaGroup::after`].
     suffixes: Mutex<Vec<Arc<DeltaGroup>>>,
+}
+
+/// The order in which entries are encoded. Deletions are last: when Netflix's client sees an unknown application, it
+/// adds all listed instances, and removes only those whose deletion it processes afterward.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct EntryKey {
+    is_deletion: bool,
+    seq: u64,
+}
+
+#[derive(Debug, Clone)]
+struct Entry {
+    id: InstanceId,
+    registration: Arc<Registration>,
+    /// The log index of the change.
+    index: u64,
 }
 
 /// Sums of [`instance_cost`] over delta entries.
@@ -69,15 +86,8 @@ impl DeltaView {
             .or_insert_with(|| Arc::new(DeltaGroup::empty(key.app.clone())));
         let group = Arc::make_mut(group);
         self.costs.subtract(group.costs);
-        group.lane_members.add(registration);
-        group.costs.add(EntryCosts::of(registration));
-        match group.entries.insert(seq, (key.id.clone(), registration.clone(), index)) {
-            None => self.entries += 1,
-            Some((_, previous, _)) => {
-                group.lane_members.remove(&previous);
-                group.costs.subtract(EntryCosts::of(&previous));
-            }
-        }
+        self.entries += usize::from(group.remove(seq).is_none());
+        group.insert(seq, Entry { id: key.id.clone(), registration: registration.clone(), index });
         self.costs.add(group.costs);
         group.latest_index = index;
         self.latest_index = index;
@@ -86,21 +96,19 @@ impl DeltaView {
     pub(super) fn drop_entry(&mut self, seq: u64, app: &AppName) {
         let Some(group) = self.groups.get_mut(app) else { return };
         let group = Arc::make_mut(group);
-        let Some((_, previous, _)) = group.entries.remove(&seq) else { return };
-        group.lane_members.remove(&previous);
-        group.costs.subtract(EntryCosts::of(&previous));
-        self.costs.subtract(EntryCosts::of(&previous));
+        let Some(costs) = group.remove(seq) else { return };
+        self.costs.subtract(costs);
         self.entries -= 1;
-        if group.entries.is_empty() {
+        if group.len() == 0 {
             self.groups.remove(app);
         }
     }
 
     pub(super) fn drop_instances(&mut self, app: &AppName, is_dropped: impl Fn(&InstanceId) -> bool) {
         let Some(group) = self.groups.get(app).cloned() else { return };
-        for (seq, (id, ..)) in &group.entries {
-            if is_dropped(id) {
-                self.drop_entry(*seq, app);
+        for (key, entry) in group.entries.entries() {
+            if is_dropped(&entry.id) {
+                self.drop_entry(key.seq, app);
             }
         }
     }
@@ -108,11 +116,11 @@ impl DeltaView {
     /// Replaces an application's entries with those in `source`.
     pub(super) fn copy_group(&mut self, app: &AppName, source: &Self) {
         if let Some(previous) = self.groups.remove(app) {
-            self.entries -= previous.entries.len();
+            self.entries -= previous.len();
             self.costs.subtract(previous.costs);
         }
         if let Some(group) = source.groups.get(app) {
-            self.entries += group.entries.len();
+            self.entries += group.len();
             self.costs.add(group.costs);
             self.groups.insert(app.clone(), group.clone());
         }
@@ -127,7 +135,7 @@ impl DeltaView {
         let mut recent = Self { latest_index: self.latest_index, ..Self::default() };
         for group in self.groups.values().filter(|group| group.latest_index > index) {
             let group = group.after(index);
-            recent.entries += group.entries.len();
+            recent.entries += group.len();
             recent.costs.add(group.costs);
             recent.groups.insert(group.app.clone(), group);
         }
@@ -137,7 +145,7 @@ impl DeltaView {
     /// The groups, ordered by their oldest entry.
     pub(super) fn groups(&self) -> Vec<&DeltaGroup> {
         let mut groups: Vec<&DeltaGroup> = self.groups.values().map(|group| &**group).collect();
-        groups.sort_unstable_by_key(|group| group.first_seq());
+        groups.sort_by_cached_key(|group| group.first_seq());
         groups
     }
 
@@ -177,39 +185,79 @@ impl DeltaGroup {
         let lane_members = LaneMembership::new(&app);
         Self {
             app,
-            entries: OrdMap::new(),
+            entries: PartitionedMap::new(),
             latest_index: 0,
             lane_members,
             costs: EntryCosts::default(),
-            fragments: FragmentCache::default(),
             suffixes: Mutex::default(),
         }
+    }
+
+    fn insert(&mut self, seq: u64, entry: Entry) {
+        self.lane_members.add(&entry.registration);
+        self.costs.add(EntryCosts::of(&entry.registration));
+        let is_deletion = entry.registration.action == Action::Deleted;
+        self.entries.insert(EntryKey { is_deletion, seq }, entry);
+    }
+
+    /// Returns the costs of the entry, if there was one.
+    fn remove(&mut self, seq: u64) -> Option<EntryCosts> {
+        let keys = [false, true].map(|is_deletion| EntryKey { is_deletion, seq });
+        let key = keys.iter().find(|key| self.entries.entries().contains_key(*key))?;
+        let entry = self.entries.remove(key)?;
+        let costs = EntryCosts::of(&entry.registration);
+        self.lane_members.remove(&entry.registration);
+        self.costs.subtract(costs);
+        Some(costs)
+    }
+
+    fn len(&self) -> usize {
+        self.entries.entries().len()
+    }
+
+    /// The deletions and the other entries, each with the oldest first.
+    fn by_kind(&self) -> impl Iterator<Item = impl DoubleEndedIterator<Item = (&EntryKey, &Entry)>> {
+        [false, true].into_iter().map(|is_deletion| {
+            let first = EntryKey { is_deletion, seq: 0 };
+            self.entries.entries().range(first..=EntryKey { seq: u64::MAX, ..first })
+        })
+    }
+
+    fn oldest(&self) -> Option<(&EntryKey, &Entry)> {
+        self.by_kind().filter_map(|mut entries| entries.next()).min_by_key(|(key, _)| key.seq)
     }
 
     /// A suffix with the entries after log index `index`, and fewer earlier ones than that. There are few such
     /// lengths, so their encodings are cached until this application changes.
     fn after(self: &Arc<Self>, index: u64) -> Arc<Self> {
-        if self.entries.get_min().is_none_or(|(_, (.., added_at))| *added_at > index) {
+        if self.oldest().is_none_or(|(_, entry)| entry.index > index) {
             return self.clone();
         }
-        let needed = self.entries.values().rev().take_while(|(.., added_at)| *added_at > index).count();
-        let len = needed.next_power_of_two();
-        if len >= self.entries.len() {
+        let needed =
+            self.by_kind().flat_map(|entries| entries.rev().take_while(|(_, entry)| entry.index > index));
+        let len = needed.count().next_power_of_two();
+        if len >= self.len() {
             return self.clone();
         }
         let mut suffixes = self.suffixes.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(cached) = suffixes.iter().find(|suffix| suffix.entries.len() == len) {
+        if let Some(cached) = suffixes.iter().find(|suffix| suffix.len() == len) {
             return cached.clone();
         }
-        let mut entries = OrdMap::new();
+        let mut newest: Vec<_> = self.by_kind().flat_map(|entries| entries.rev().take(len)).collect();
+        newest.sort_by_key(|(key, _)| Reverse(key.seq));
+        let mut entries = PartitionedMap::new();
         let mut costs = EntryCosts::default();
-        for (seq, entry) in self.entries.iter().rev().take(len) {
-            costs.add(EntryCosts::of(&entry.1));
-            entries.insert(*seq, entry.clone());
+        for (key, entry) in newest.into_iter().take(len) {
+            costs.add(EntryCosts::of(&entry.registration));
+            entries.insert(*key, entry.clone());
         }
         let suffix = Arc::new(Self { entries, costs, ..Self::clone(self) });
         suffixes.push(suffix.clone());
         suffix
+    }
+
+    pub(super) fn has_fragments(&self, format: WireFormat, encoding: PageEncoding) -> bool {
+        self.entries.is_cached(FragmentKind::listed(format), encoding)
     }
 
     pub(super) fn app(&self) -> &AppName {
@@ -224,14 +272,14 @@ impl DeltaGroup {
         &self.lane_members
     }
 
-    /// The latest change to each instance, oldest first.
+    /// The latest change to each instance, oldest first, with deletions last.
     pub(super) fn entries(&self) -> impl Iterator<Item = (&InstanceId, &Registration)> {
-        self.entries.values().map(|(id, registration, _)| (id, &**registration))
+        self.entries.entries().values().map(|entry| (&entry.id, &*entry.registration))
     }
 
     /// The sequence of the oldest entry, which determines the order of groups.
     pub(super) fn first_seq(&self) -> Option<u64> {
-        self.entries.get_min().map(|(seq, _)| *seq)
+        self.oldest().map(|(key, _)| key.seq)
     }
 
     /// The log index of the most recently added entry.
@@ -240,7 +288,7 @@ impl DeltaGroup {
     }
 }
 
-/// Clones the entries but not the cached encodings, since a clone is only made to be modified.
+/// Clones the entries and their fragments but not the suffixes, since a clone is only made to be modified.
 impl Clone for DeltaGroup {
     fn clone(&self) -> Self {
         Self {
@@ -249,33 +297,18 @@ impl Clone for DeltaGroup {
             latest_index: self.latest_index,
             lane_members: self.lane_members.clone(),
             costs: self.costs,
-            fragments: FragmentCache::default(),
             suffixes: Mutex::default(),
         }
     }
 }
 
 impl FragmentSource for DeltaGroup {
-    fn fragments(&self) -> &FragmentCache {
-        &self.fragments
+    fn add_fragments(&self, layout: ApplicationLayout, list: &mut FragmentList) {
+        for partition in self.entries.partitions() {
+            list.push(partition.fragments(), |out| {
+                let changes = partition.entries().map(|(_, entry)| &*entry.registration);
+                application_part(layout, &self.app, partition.position, changes, out);
+            });
+        }
     }
-
-    fn encode(&self, format: WireFormat, out: &mut dyn TextSink) {
-        encode_changes(format, &self.app, || self.entries().map(|(_, change)| change), out);
-    }
-}
-
-/// Encodes an application's changes with deletions last. When Netflix's client sees an unknown application,
-/// it adds all listed instances, and removes only those whose deletion it processes afterward.
-pub(super) fn encode_changes<'r, I>(
-    format: WireFormat,
-    app: &AppName,
-    changes: impl Fn() -> I,
-    out: &mut dyn TextSink,
-) where
-    I: Iterator<Item = &'r Registration>,
-{
-    let by_removal =
-        |is_removed| changes().filter(move |change| (change.action == Action::Deleted) == is_removed);
-    application_fragment(format, app, by_removal(false).chain(by_removal(true)), out);
 }

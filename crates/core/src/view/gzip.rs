@@ -125,7 +125,7 @@ impl TextSink for DeflatingSink {
     }
 }
 
-/// Decompresses a deflate stream of a known text length, a little at a time.
+/// Decompresses a gzip member of a known text length, a little at a time.
 #[derive(Debug)]
 pub(super) struct Inflater {
     stream: Decompress,
@@ -137,11 +137,13 @@ impl Inflater {
     /// Bounds the memory of a response, and the time for which it occupies a thread.
     const CHUNK_BYTES: usize = 64 * 1024;
 
-    pub(super) fn new(text_len: usize) -> Self {
-        Self { stream: Decompress::new(false), input: Bytes::new(), remaining_bytes: text_len }
+    /// Skips the member's header, which must be within the first chunk of `source`.
+    pub(super) fn new(text_len: usize, source: &mut impl Iterator<Item = Bytes>) -> Self {
+        let input = source.next().expect("a member has a header").slice(MEMBER_HEADER.len()..);
+        Self { stream: Decompress::new(false), input, remaining_bytes: text_len }
     }
 
-    /// The next chunk of text. Panics if `source` is not a deflate stream of the announced length.
+    /// The next chunk of text. Panics if `source` is not a member of the announced length.
     pub(super) fn next_chunk(&mut self, source: &mut impl Iterator<Item = Bytes>) -> Option<Bytes> {
         if self.remaining_bytes == 0 {
             return None;

@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use foldhash::HashMap;
 
 use super::members::RoutableInstance;
-use super::page::{Page, PageEncoding, PerFormat};
+use super::page::{Page, PageEncoding};
+use super::variants::PerFormat;
 use crate::eureka::{WireFormat, instance_document};
 use crate::lock;
 use crate::registry::{AppName, Change, ChangeCause, InstanceId, InstanceKey, Lease, Registration};
@@ -29,8 +30,7 @@ pub struct InstanceView {
     is_direct: AtomicBool,
     /// Updated in place, because finishing a drain is not a visible change and creates no new view.
     is_drained: AtomicBool,
-    /// Boxed, because few instances are fetched individually.
-    documents: OnceLock<Box<PerFormat<DocumentTemplate>>>,
+    documents: PerFormat<DocumentTemplate>,
     /// Decoded lazily on the first DNS query. The inner value is `None` if the instance is not routable.
     routable: OnceLock<Option<Box<RoutableInstance>>>,
 }
@@ -53,7 +53,7 @@ impl InstanceView {
             renewed_ms,
             renew_seq,
             is_drained,
-            documents: OnceLock::new(),
+            documents: PerFormat::default(),
             routable: OnceLock::new(),
         }
     }
@@ -155,7 +155,7 @@ impl InstanceView {
             // One instance is encoded as quickly as it would be decompressed.
             return Page::from_body(format, instance_document(format, &self.current()));
         }
-        let text = self.documents.get_or_init(Box::default).get_or_init(format, || {
+        let text = self.documents.get_or_init(format, || {
             DocumentTemplate::new(|renewed_ms| {
                 instance_document(format, &renewed_at(&self.registration, renewed_ms))
             })

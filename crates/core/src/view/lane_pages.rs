@@ -9,7 +9,7 @@ use super::lanes::{AppLayer, LaneLayers, LaneSelection, ResolvedApp, merge_insta
 use super::page::{Envelope, Page};
 use super::usage::uncached_encoding;
 use super::{FULL_FETCH_VERSION, FetchKind, View, delta_version, vip};
-use crate::eureka::{StatusCounts, WireFormat, instance_document, write_application_document};
+use crate::eureka::{StatusCounts, WireFormat, instance_document};
 use crate::lock;
 use crate::registry::{Action, AppName, InstanceId, LaneApp, Registration, VipAddresses, vip_names};
 
@@ -166,10 +166,13 @@ impl View {
         app: &AppName,
         format: WireFormat,
     ) -> Option<Page> {
-        let registrations = self.resolve_app(app, layers)?.into_registrations();
-        Some(Page::from_text(format, uncached_encoding(registrations.iter()), |out| {
-            write_application_document(format, app, registrations.iter(), out);
-        }))
+        let resolved = self.resolve_app(app, layers)?;
+        Some(match &resolved {
+            ResolvedApp::Shared(base) => base.page(format, self.encoding(false)),
+            ResolvedApp::Merged(merged) => {
+                Page::application(&resolved, format, uncached_encoding(merged.registrations.iter()))
+            }
+        })
     }
 
     /// [`View::instance`] for a lane reader.
@@ -256,7 +259,7 @@ fn matches_only_filter(name: &AppName, lane: Option<&LaneApp>, only: &[AppName])
 /// The delta for lane readers. When a lane gains its first or loses its last `UP` instance, the visibility of
 /// other instances changes too, so the delta entries alone are not enough.
 impl View {
-    /// The changes to send to a lane reader for one application, or `None` if there are none.
+    /// The changes to send to a lane reader for one application, with deletions last, or `None` if there are none.
     ///
     /// | change | what is sent |
     /// | --- | --- |

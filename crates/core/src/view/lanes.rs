@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::View;
-use super::application::{AppView, FragmentCache, FragmentSource};
-use super::delta::{DeltaGroup, encode_changes};
-use crate::eureka::{StatusCounts, TextSink, WireFormat, application_fragment};
+use super::application::AppView;
+use super::delta::DeltaGroup;
+use super::fragments::{FragmentList, FragmentSource};
+use crate::eureka::{ApplicationLayout, StatusCounts};
 use crate::registry::{AppName, LaneApp, LaneName, Registration, Status};
 
 /// How a client reads lanes.
@@ -43,7 +44,6 @@ pub(super) enum ResolvedApp<'v, F> {
 pub(super) struct MergedApp {
     app: AppName,
     pub(super) registrations: Vec<Registration>,
-    fragments: FragmentCache,
 }
 
 impl LaneLayers {
@@ -168,7 +168,7 @@ impl AppLayer<'_> {
 impl<F> ResolvedApp<'_, F> {
     pub(super) fn merged(app: &AppName, registrations: impl Iterator<Item = Registration>) -> Self {
         let registrations = registrations.collect();
-        let merged = MergedApp { app: app.clone(), registrations, fragments: FragmentCache::default() };
+        let merged = MergedApp { app: app.clone(), registrations };
         Self::Merged(merged.into())
     }
 }
@@ -192,38 +192,11 @@ impl ResolvedApp<'_, AppView> {
     }
 }
 
-impl FragmentSource for ResolvedApp<'_, AppView> {
-    fn fragments(&self) -> &FragmentCache {
+impl<F: FragmentSource> FragmentSource for ResolvedApp<'_, F> {
+    fn add_fragments(&self, layout: ApplicationLayout, list: &mut FragmentList) {
         match self {
-            Self::Shared(app) => app.fragments(),
-            Self::Merged(merged) => &merged.fragments,
-        }
-    }
-
-    fn encode(&self, format: WireFormat, out: &mut dyn TextSink) {
-        match self {
-            Self::Shared(app) => app.encode(format, out),
-            Self::Merged(merged) => {
-                application_fragment(format, &merged.app, merged.registrations.iter(), out);
-            }
-        }
-    }
-}
-
-impl FragmentSource for ResolvedApp<'_, DeltaGroup> {
-    fn fragments(&self) -> &FragmentCache {
-        match self {
-            Self::Shared(group) => group.fragments(),
-            Self::Merged(merged) => &merged.fragments,
-        }
-    }
-
-    fn encode(&self, format: WireFormat, out: &mut dyn TextSink) {
-        match self {
-            Self::Shared(group) => group.encode(format, out),
-            Self::Merged(merged) => {
-                encode_changes(format, &merged.app, || merged.registrations.iter(), out);
-            }
+            Self::Shared(shared) => shared.add_fragments(layout, list),
+            Self::Merged(merged) => list.push_uncached(layout, &merged.app, merged.registrations.iter()),
         }
     }
 }

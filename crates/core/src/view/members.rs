@@ -157,7 +157,7 @@ impl RoutableInstance {
         (endpoint.weight > 0.0).then(|| Self {
             id_hash: xxh3_64_with_seed(id.as_str().as_bytes(), xxh3_64(app.as_str().as_bytes())),
             endpoint,
-            vip_address: summary.vip_address,
+            vip_address: summary.vip_address.map(str::to_owned),
         })
     }
 

@@ -5,9 +5,9 @@
 //! [visible](View::is_visible) changes. The maps are persistent data structures, so consecutive views share
 //! everything that is unchanged, and an update's cost depends on the change rather than the registry's size.
 //!
-//! Clients read through [`View::page`]. Encoding is lazy and cached. An application's fragment stays valid
-//! until one of its instances changes. A bulk [`Page`] is a list of fragments between a header and a trailer,
-//! so a change costs one re-encoded application and one new list. The gzip variant likewise joins separately
+//! Clients read through [`View::page`]. Encoding is lazy and cached. A fragment has up to 256 instances of one
+//! application, and stays valid until one of them changes. A [`Page`] is a list of fragments between a header and a
+//! trailer, so a change costs one re-encoded fragment and one new list. The gzip variant likewise joins separately
 //! compressed fragments into a single gzip member. A large registry caches only compressed fragments, and
 //! decompresses them for each client that does not accept gzip.
 //!
@@ -23,6 +23,7 @@
 
 mod application;
 mod delta;
+mod fragments;
 mod gzip;
 mod heartbeat_order;
 mod instance;
@@ -31,17 +32,19 @@ mod lanes;
 mod members;
 mod overlay;
 mod page;
+mod partitions;
 mod pieces;
 mod query;
 mod selection;
+mod targets;
 #[cfg(test)]
 mod tests;
 mod update;
 mod usage;
+mod variants;
 mod vip;
 
 use std::borrow::Borrow;
-use std::ops::Bound;
 use std::sync::{Arc, OnceLock};
 
 pub use application::{AppView, NamedInstance};
@@ -54,16 +57,18 @@ pub use lanes::{LaneLayers, LaneSelection};
 use members::NameIndex;
 pub use members::{ServiceMembers, normalized};
 pub use overlay::{AppOverlay, OverlayEntry};
-use page::{Envelope, PerFormat};
+use page::Envelope;
 pub use page::{Page, PageChunks};
 use pieces::Piece;
 pub use query::{PageQuery, Resource};
 use selection::AppChangeIndexes;
+pub use targets::prometheus_targets;
 pub use usage::{Usage, usage_of};
+use variants::PerFormat;
 use vip::VipIndex;
 
 use crate::eureka::{StatusCounts, WireFormat};
-use crate::registry::{AppName, InstanceKey};
+use crate::registry::AppName;
 
 /// The `versions__delta` of a full fetch, which is a constant in Eureka.
 const FULL_FETCH_VERSION: &str = "1";
@@ -245,17 +250,6 @@ impl View {
     /// Like [`View::applications`]. A change to an application replaces its `Arc`, so the address is a cache key.
     pub fn shared_applications(&self) -> impl Iterator<Item = &Arc<AppView>> {
         self.apps.values()
-    }
-
-    /// The instances that sort after `key`, which need not exist. `None` starts from the beginning.
-    pub fn instances_after<'v>(
-        &'v self,
-        key: Option<&InstanceKey>,
-    ) -> impl Iterator<Item = NamedInstance<'v>> + use<'v> {
-        let after = key.map_or(Bound::Unbounded, |key| Bound::Excluded(key.app.clone()));
-        let same = key.and_then(|key| Some(self.apps.get(&key.app)?.after(&key.id)));
-        let others = self.apps.range((after, Bound::Unbounded));
-        same.into_iter().flatten().chain(others.flat_map(|(_, app)| app.named_instances()))
     }
 
     pub fn application(&self, app: &(impl Borrow<str> + ?Sized)) -> Option<&AppView> {

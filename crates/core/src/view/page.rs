@@ -1,22 +1,24 @@
 //! Encoded response bodies that are shared by all readers.
 //!
-//! Assembles multi-application pages from a header, fragments and a trailer. In a plain page each application
-//! is its own chunk. Compressed fragments are small, so they are coalesced into larger chunks.
+//! Assembles a page from a header, fragments and a trailer. Each fragment is its own chunk, except that compressed
+//! fragments are small, so a page with many of them coalesces them into larger chunks.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
-use super::application::{FragmentEncoder, FragmentSource};
-use super::gzip::{self, Checksum, DeflatingSink, Inflater};
+use super::fragments::{FragmentKind, FragmentList, FragmentSource, Fragments};
+use super::gzip::{self, Checksum, Inflater};
 use super::pieces::{DeflatedChunk, Piece, PieceBuilder};
-use crate::eureka::{TextSink, WireFormat, applications_header, applications_trailer};
+use crate::eureka::{
+    ApplicationLayout, WireFormat, application_wrapper, applications_header, applications_trailer,
+};
 
 /// How a page is stored and sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum PageEncoding {
     Plain,
-    /// Stored as a deflate stream, and decompressed while it is sent.
+    /// Stored as a gzip member, and decompressed while it is sent.
     Deflated,
     Gzip,
 }
@@ -38,47 +40,25 @@ impl Page {
         Self { chunks: chunks.into(), len_bytes, media_type: format.media_type(), encoding }
     }
 
-    fn deflated(format: WireFormat, chunks: Vec<Bytes>, text_len: usize) -> Self {
-        Self { len_bytes: text_len, ..Self::new(format, PageEncoding::Deflated, chunks) }
+    fn deflated(format: WireFormat, member: Vec<Bytes>, text: Checksum) -> Self {
+        Self { len_bytes: text.text_len(), ..Self::new(format, PageEncoding::Deflated, member) }
     }
 
-    /// A page that is sent uncompressed, and shares its fragments with the gzip pages.
-    pub(super) fn from_deflated_fragments<'a, F>(
-        format: WireFormat,
-        header: &[u8],
-        applications: impl Iterator<Item = &'a F>,
-        trailer: &[u8],
-    ) -> Self
-    where
-        F: FragmentSource + 'a,
-    {
-        let mut encoder = FragmentEncoder::default();
-        let mut text_len = header.len() + trailer.len();
-        let mut chunks = vec![stored_block(header)];
-        for (position, application) in applications.enumerate() {
-            let (bytes, checksum) = encoder.deflated(application, format, position == 0);
-            text_len += checksum.text_len();
-            chunks.push(bytes);
+    /// Sends a page that is stored compressed as it is, if the client accepts that.
+    pub(super) fn for_client(self, accepts_gzip: bool) -> Self {
+        if !accepts_gzip || !self.is_streamed() {
+            return self;
         }
-        chunks.push(stored_block(trailer));
-        Self::deflated(format, chunks, text_len)
+        Self { len_bytes: self.chunks.iter().map(Bytes::len).sum(), encoding: PageEncoding::Gzip, ..self }
     }
 
-    /// A page that is sent uncompressed, and shares nothing with others.
-    pub(super) fn from_text(
-        format: WireFormat,
-        encoding: PageEncoding,
-        write: impl FnOnce(&mut dyn TextSink),
-    ) -> Self {
-        if encoding == PageEncoding::Plain {
-            let mut body = Vec::new();
-            write(&mut body);
-            return Self::from_body(format, body);
-        }
-        let mut sink = DeflatingSink::default();
-        write(&mut sink);
-        let (bytes, checksum) = sink.finish();
-        Self::deflated(format, vec![bytes], checksum.text_len())
+    /// The response for a single application. `encoding` is not [`PageEncoding::Gzip`].
+    pub(super) fn application(app: &impl FragmentSource, format: WireFormat, encoding: PageEncoding) -> Self {
+        let layout = ApplicationLayout::of_document(format);
+        let mut list = FragmentList::new(FragmentKind::Application(layout), encoding);
+        app.add_fragments(layout, &mut list);
+        let (header, trailer) = application_wrapper(format);
+        PageFrame { format, header: header.to_vec(), trailer: trailer.to_vec() }.shared(list.finish())
     }
 
     /// An uncompressed page with a single chunk.
@@ -135,8 +115,10 @@ impl IntoIterator for Page {
     type IntoIter = PageChunks;
 
     fn into_iter(self) -> PageChunks {
-        let inflater = self.is_streamed().then(|| Box::new(Inflater::new(self.len_bytes)));
-        PageChunks { stored: StoredChunks { chunks: self.chunks, next: 0 }, inflater }
+        let is_streamed = self.is_streamed();
+        let mut stored = StoredChunks { chunks: self.chunks, next: 0 };
+        let inflater = is_streamed.then(|| Box::new(Inflater::new(self.len_bytes, &mut stored)));
+        PageChunks { stored, inflater }
     }
 }
 
@@ -174,44 +156,6 @@ impl Iterator for StoredChunks {
     }
 }
 
-#[derive(Debug)]
-pub(super) struct PerFormat<T>([OnceLock<T>; 4]);
-
-impl<T> PerFormat<T> {
-    /// Gets or initializes the value for `format`. Concurrent calls block, so `init` runs only once.
-    pub(super) fn get_or_init(&self, format: WireFormat, init: impl FnOnce() -> T) -> &T {
-        self.0[slot_index(format)].get_or_init(init)
-    }
-
-    /// Clones the initialized values, falling back to those of `other`.
-    pub(super) fn or(&self, other: &Self) -> Self
-    where
-        T: Clone,
-    {
-        let mut values = self.0.iter().zip(&other.0).map(|(own, other)| own.get().or(other.get()).cloned());
-        Self(std::array::from_fn(|_| values.next().flatten().map_or_else(OnceLock::new, OnceLock::from)))
-    }
-
-    pub(super) fn get(&self, format: WireFormat) -> Option<&T> {
-        self.0[slot_index(format)].get()
-    }
-}
-
-impl<T> Default for PerFormat<T> {
-    fn default() -> Self {
-        Self([const { OnceLock::new() }; 4])
-    }
-}
-
-fn slot_index(format: WireFormat) -> usize {
-    match format {
-        WireFormat::Json => 0,
-        WireFormat::Xml => 1,
-        WireFormat::CompactJson => 2,
-        WireFormat::CompactXml => 3,
-    }
-}
-
 /// The values that go into the header and trailer.
 pub(super) struct Envelope<'a> {
     pub(super) format: WireFormat,
@@ -231,30 +175,13 @@ impl Envelope<'_> {
     where
         F: FragmentSource + 'a,
     {
-        match encoding {
-            PageEncoding::Plain => self.plain(applications),
-            PageEncoding::Deflated => {
-                Page::from_deflated_fragments(self.format, &self.header(), applications, &self.trailer())
-            }
-            PageEncoding::Gzip => self.gzip(applications, &[]).0,
+        if encoding == PageEncoding::Gzip {
+            return self.gzip(applications, &[]).0;
         }
+        self.frame().shared(self.fragments(applications, encoding))
     }
 
-    fn plain<'a, F>(&self, applications: impl Iterator<Item = &'a F>) -> Page
-    where
-        F: FragmentSource + 'a,
-    {
-        let mut encoder = FragmentEncoder::default();
-        let mut chunks = vec![Bytes::from(self.header())];
-        for (position, application) in applications.enumerate() {
-            chunks.push(encoder.plain(application, self.format, position == 0));
-        }
-        chunks.push(Bytes::from(self.trailer()));
-        Page::new(self.format, PageEncoding::Plain, chunks)
-    }
-
-    /// Builds a single gzip member, reusing unchanged pieces of the previous page. The header and trailer use
-    /// stored blocks, because they are only a few hundred bytes and change with every view.
+    /// Builds a single gzip member, reusing unchanged pieces of the previous page.
     pub(super) fn gzip<'a, F>(
         &self,
         applications: impl Iterator<Item = &'a F>,
@@ -263,42 +190,87 @@ impl Envelope<'_> {
     where
         F: FragmentSource + 'a,
     {
-        let mut encoder = FragmentEncoder::default();
-        let header = self.header();
-        let mut opening = gzip::MEMBER_HEADER.to_vec();
-        gzip::store(&header, false, &mut opening);
+        let fragments = self.fragments(applications, PageEncoding::Gzip);
+        let (page, pieces) = self.frame().coalesced(fragments, previous);
+        (page.for_client(true), pieces)
+    }
+
+    fn fragments<'a, F>(&self, applications: impl Iterator<Item = &'a F>, encoding: PageEncoding) -> Fragments
+    where
+        F: FragmentSource + 'a,
+    {
+        let mut list = FragmentList::new(FragmentKind::listed(self.format), encoding);
+        for application in applications {
+            application.add_fragments(ApplicationLayout::Listed(self.format), &mut list);
+        }
+        list.finish()
+    }
+
+    fn frame(&self) -> PageFrame {
+        PageFrame {
+            format: self.format,
+            header: applications_header(self.format, self.version, self.hash),
+            trailer: applications_trailer(self.format, self.version, self.hash),
+        }
+    }
+}
+
+/// The text around the fragments of a page. A gzip member has it in stored blocks, because it is only a few hundred
+/// bytes and changes with every view.
+pub(super) struct PageFrame {
+    pub(super) format: WireFormat,
+    pub(super) header: Vec<u8>,
+    pub(super) trailer: Vec<u8>,
+}
+
+impl PageFrame {
+    /// A page that copies none of its fragments.
+    fn shared(self, fragments: Fragments) -> Page {
+        match fragments {
+            Fragments::Plain(mut chunks) => {
+                chunks.insert(0, self.header.into());
+                chunks.push(self.trailer.into());
+                chunks.retain(|chunk| !chunk.is_empty());
+                Page::new(self.format, PageEncoding::Plain, chunks)
+            }
+            Fragments::Deflated(mut chunks) => {
+                chunks.insert(0, self.opening());
+                let before = chunks.iter().map(|chunk| chunk.checksum).reduce(Checksum::combine);
+                let (closing, text) = self.closing(before);
+                chunks.push(closing);
+                Page::deflated(self.format, chunks.into_iter().map(|chunk| chunk.bytes).collect(), text)
+            }
+        }
+    }
+
+    /// A page that coalesces small compressed fragments, and the pieces that the next page can reuse.
+    pub(super) fn coalesced(self, fragments: Fragments, previous: &[Piece]) -> (Page, Vec<Piece>) {
+        let Fragments::Deflated(chunks) = fragments else { return (self.shared(fragments), Vec::new()) };
         let mut pieces = PieceBuilder::reusing(previous);
-        pieces.push(DeflatedChunk { bytes: Bytes::from(opening), checksum: Checksum::of(&header) });
-        let deflated = applications.enumerate().map(|(position, application)| {
-            let (bytes, checksum) = encoder.deflated(application, self.format, position == 0);
-            DeflatedChunk { bytes, checksum }
-        });
-        pieces.push_all(deflated.collect());
-        let trailer = self.trailer();
-        let mut closing = Vec::new();
-        gzip::store(&trailer, true, &mut closing);
-        let end = Checksum::of(&trailer);
-        let all = pieces.checksum().map_or(end, |before| before.combine(end));
-        closing.extend_from_slice(&all.member_trailer());
-        pieces.push(DeflatedChunk { bytes: Bytes::from(closing), checksum: end });
+        pieces.push(self.opening());
+        pieces.push_all(chunks);
+        let (closing, text) = self.closing(pieces.checksum());
+        pieces.push(closing);
         let mut pieces = pieces.finish();
         let chunks = pieces.iter().map(|piece| piece.bytes().clone()).collect();
         // Reusing any other piece saves nothing, and would retain a large fragment after it has changed.
         pieces.retain(Piece::is_coalesced);
-        (Page::new(self.format, PageEncoding::Gzip, chunks), pieces)
+        (Page::deflated(self.format, chunks, text), pieces)
     }
 
-    fn header(&self) -> Vec<u8> {
-        applications_header(self.format, self.version, self.hash)
+    fn opening(&self) -> DeflatedChunk {
+        let mut bytes = gzip::MEMBER_HEADER.to_vec();
+        gzip::store(&self.header, false, &mut bytes);
+        DeflatedChunk { bytes: bytes.into(), checksum: Checksum::of(&self.header) }
     }
 
-    fn trailer(&self) -> Vec<u8> {
-        applications_trailer(self.format, self.version, self.hash)
+    /// Also returns the checksum of the whole text.
+    fn closing(&self, before: Option<Checksum>) -> (DeflatedChunk, Checksum) {
+        let checksum = Checksum::of(&self.trailer);
+        let text = before.map_or(checksum, |before| before.combine(checksum));
+        let mut bytes = Vec::new();
+        gzip::store(&self.trailer, true, &mut bytes);
+        bytes.extend_from_slice(&text.member_trailer());
+        (DeflatedChunk { bytes: bytes.into(), checksum }, text)
     }
-}
-
-fn stored_block(text: &[u8]) -> Bytes {
-    let mut block = Vec::new();
-    gzip::store(text, false, &mut block);
-    block.into()
 }

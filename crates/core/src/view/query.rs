@@ -40,7 +40,7 @@ pub struct PageQuery<'a> {
     pub resource: Resource<'a>,
     pub lanes: Option<Cow<'a, LaneSelection>>,
     pub format: WireFormat,
-    /// Only bulk pages are compressed.
+    /// Bulk pages are then always compressed, and others if they are stored that way.
     pub gzip: bool,
 }
 
@@ -77,7 +77,7 @@ impl View {
     /// [`View::instances_to_encode`] is small.
     pub fn page(&self, query: &PageQuery<'_>) -> Option<Page> {
         let PageQuery { format, gzip, .. } = *query;
-        match (&query.resource, query.layers()) {
+        let page = match (&query.resource, query.layers()) {
             (Resource::Bulk { kind, only }, _) => Some(match (only.as_deref(), query.lanes.as_deref()) {
                 (None, None) => self.bulk(*kind, format, gzip),
                 (Some(only), None) => self.selected(only, *kind, format, gzip),
@@ -102,7 +102,8 @@ impl View {
             (Resource::Vip { name }, Some(layers)) => Some(self.vip_for_lanes(layers, name, format)),
             (Resource::SecureVip { name }, None) => Some(self.svip(name, format)),
             (Resource::SecureVip { name }, Some(layers)) => Some(self.svip_for_lanes(layers, name, format)),
-        }
+        };
+        page.map(|page| page.for_client(gzip))
     }
 
     /// Returns the page for `query` only if that requires no encoding.
@@ -116,7 +117,7 @@ impl View {
                 (Some(_), Some(_)) => None,
             },
             Resource::Application { app } if query.layers().is_none() => {
-                self.app_if_cached(app.to_uppercase().as_str(), format)
+                self.app_if_cached(app.to_uppercase().as_str(), format).map(|page| page.for_client(gzip))
             }
             _ => None,
         }

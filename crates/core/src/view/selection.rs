@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 
-use super::application::{AppView, FragmentSource};
+use super::application::AppView;
 use super::delta::DeltaGroup;
 use super::page::{Envelope, Page};
 use super::{FULL_FETCH_VERSION, FetchKind, View, delta_version};
@@ -43,13 +43,10 @@ impl View {
     ) -> Option<Page> {
         let encoding = self.encoding(gzip);
         let is_cached = match bulk {
-            FetchKind::Full => {
-                self.selected_apps(apps).all(|app| app.fragments().is_cached(format, encoding))
+            FetchKind::Full => self.selected_apps(apps).all(|app| app.has_fragments(format, encoding)),
+            FetchKind::Delta => {
+                self.selected_groups(apps).into_iter().all(|group| group.has_fragments(format, encoding))
             }
-            FetchKind::Delta => self
-                .selected_groups(apps)
-                .into_iter()
-                .all(|group| group.fragments().is_cached(format, encoding)),
         };
         is_cached.then(|| self.selected(apps, bulk, format, gzip))
     }
@@ -82,7 +79,7 @@ impl View {
 
     fn selected_groups<'v>(&'v self, apps: &'v [AppName]) -> Vec<&'v DeltaGroup> {
         let mut groups: Vec<&DeltaGroup> = self.delta.groups_for_apps(apps).collect();
-        groups.sort_unstable_by_key(|group| group.first_seq());
+        groups.sort_by_cached_key(|group| group.first_seq());
         groups
     }
 }

@@ -5,9 +5,9 @@ use std::sync::{Arc, OnceLock};
 
 use super::application::AppView;
 use super::instance::{InstanceView, RenewalIndex};
-use super::page::PerFormat;
 use super::selection::AppChangeIndexes;
 use super::usage::{VIP_COST, instance_cost};
+use super::variants::PerFormat;
 use super::vip::VipCounts;
 use super::{DELTA_WINDOWS, View};
 use crate::registry::{AppName, Change, InstanceKey, Registration, Registry};

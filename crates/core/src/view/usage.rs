@@ -103,7 +103,7 @@ impl AppView {
     /// retained with them.
     pub fn for_slow_reader(self: &Arc<Self>) -> Arc<Self> {
         const MAX_SHARED_COST: u64 = 256 << 10;
-        if self.costs > MAX_SHARED_COST { Arc::new(Self::clone(self)) } else { self.clone() }
+        if self.costs > MAX_SHARED_COST { Arc::new(self.without_fragments()) } else { self.clone() }
     }
 }
 

@@ -8,7 +8,8 @@ use imbl::OrdMap;
 use super::application::AppView;
 use super::lanes::ResolvedApp;
 use super::members::NameIndex;
-use super::page::{Envelope, Page, PageEncoding, PerFormat};
+use super::page::{Envelope, Page, PageEncoding};
+use super::variants::PerFormat;
 use crate::eureka::{StatusCounts, WireFormat};
 use crate::registry::{AppName, Registration, vip_names};
 

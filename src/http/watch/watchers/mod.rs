@@ -16,7 +16,6 @@ use axum::extract::{Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderName, header};
 use rs_registry_support::input::parse_duration;
-pub(crate) use snapshot::candidates;
 use tokio::time::timeout;
 
 use crate::auth::AuthVersion;

@@ -1,13 +1,13 @@
 //! The initial snapshot of a watch, in chunks. Watchers that start at about the same time with the same
 //! filter, as after a cluster restart, share the encoded chunks.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use axum::body::Bytes;
-use rs_registry_core::registry::{AppName, ExpiryPolicy, InstanceKey};
-use rs_registry_core::view::{AppView, NamedInstance, View};
+use rs_registry_core::registry::{ExpiryPolicy, InstanceKey};
+use rs_registry_core::view::AppView;
 use rs_registry_support::runtime::lock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
@@ -108,7 +108,8 @@ impl WatchSnapshots {
             filter: filter.clone(),
             position: FeedPosition::end_of(applied.max(view.index())),
             cluster,
-            applications: candidate_applications(&view, filter)
+            applications: filter
+                .candidate_applications(&view)
                 .into_iter()
                 .map(AppView::for_slow_reader)
                 .collect(),
@@ -216,39 +217,12 @@ impl Iterator for SnapshotCursor {
     }
 }
 
-/// The applications that may have instances that match `filter`, sorted by name.
-fn candidate_applications<'v>(view: &'v View, filter: &InstanceFilter) -> Vec<&'v Arc<AppView>> {
-    let names: BTreeSet<&AppName> = match (filter.apps(), filter.vips()) {
-        ([], []) => return view.shared_applications().collect(),
-        ([], vips) => vips.iter().flat_map(|vip| view.applications_with_vip(vip)).collect(),
-        (apps, _) => apps.iter().collect(),
-    };
-    names.into_iter().filter_map(|name| view.shared_application(name)).collect()
-}
-
-/// Iterates in key order, starting after `after`, over a superset of the instances that match `filter`.
-pub(crate) fn candidates<'v>(
-    view: &'v View,
-    filter: &InstanceFilter,
-    after: Option<&InstanceKey>,
-) -> Box<dyn Iterator<Item = NamedInstance<'v>> + 'v> {
-    if filter.apps().is_empty() && filter.vips().is_empty() {
-        return Box::new(view.instances_after(after));
-    }
-    let applications = candidate_applications(view, filter);
-    let after = after.cloned();
-    Box::new(
-        applications
-            .into_iter()
-            .flat_map(move |application| application.named_instances_after(after.as_ref())),
-    )
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
 
     use rs_registry_core::registry::{Change, ChangeCause, Instance, Metadata, Origin, Registration};
+    use rs_registry_core::view::View;
     use rs_registry_testkit::arbitrary::{key_of, plain_instance, plain_registration};
 
     use super::*;
@@ -314,7 +288,9 @@ mod tests {
         let found = |name: &str, value: &str, after: Option<&InstanceKey>| {
             let mut filter = InstanceFilter::default();
             filter.add(name, value).expect("valid filter");
-            let found = candidates(&view, &filter, after).map(|(app, id, _)| format!("{app}/{id}"));
+            let applications = filter.candidate_applications(&view).into_iter();
+            let instances = applications.flat_map(|app| app.named_instances_after(after));
+            let found = instances.map(|(app, id, _)| format!("{app}/{id}"));
             found.collect::<Vec<_>>().join(" ")
         };
         let after = key_of("ORDERS", "1");

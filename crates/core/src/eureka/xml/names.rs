@@ -36,7 +36,7 @@ pub fn check_metadata_names(metadata: &Metadata) -> Result<(), MetadataNameTooLo
 }
 
 /// Encodes a key as an element name.
-pub fn encode(key: &str) -> Cow<'_, str> {
+pub(crate) fn encode(key: &str) -> Cow<'_, str> {
     if key.is_empty() {
         return Cow::Borrowed(EMPTY_KEY_NAME);
     }

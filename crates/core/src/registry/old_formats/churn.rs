@@ -182,7 +182,7 @@ impl Registry {
             if churn.lost.is_empty() {
                 churn.add_arrival(now_ms);
             } else if !churn.remove_lost(&key.id) {
-                let replaced = churn.find_replaced_instance(new.instance.summary().zone.as_deref());
+                let replaced = churn.find_replaced_instance(new.instance.summary().zone);
                 replaced.map(|id| churn.remove_lost(&id));
             }
         });
@@ -209,7 +209,7 @@ impl Registry {
             if cause == ChangeCause::Expired { departed.lease.renewed_ms } else { expired_ms };
         self.update_churn(&key.app, changes, |churn| {
             if !churn.take_replacement(departed, last_heartbeat_ms) && is_lost {
-                let zone = departed.instance.summary().zone.map(String::into_boxed_str);
+                let zone = departed.instance.summary().zone.map(Box::from);
                 churn.insert_lost(key.id.clone(), LostInstance { zone, last_heartbeat_ms, expired_ms });
             }
         });

@@ -8,6 +8,7 @@ mod java_client;
 mod lanes;
 mod large;
 mod overlay;
+mod partitions;
 mod selection;
 mod sharing;
 mod stitching;
