@@ -85,9 +85,11 @@ fn multi_instance_pages_keep_the_renewal_time_from_encoding() {
     assert!(app.contains("1700000030000"));
     view.apply_renewals(&[renewed(&sample, 1_700_000_060_000)]);
     assert_eq!(text(view.app("BILLING", WireFormat::Json).unwrap()), app);
+    // These share the application's fragment.
     for page in [view.bulk(FetchKind::Full, WireFormat::Json, false), view.vip("v", WireFormat::Json)] {
-        assert!(text(page).contains("1700000060000"));
+        assert!(text(page).contains("1700000030000"));
     }
+    assert!(text(view.bulk(FetchKind::Full, WireFormat::Xml, false)).contains("1700000060000"));
 }
 
 #[test]

@@ -152,10 +152,10 @@ fn change_reencodes_a_bounded_part_of_a_large_application() {
     fleet.change(700..701, Some(Status::Down));
     let after = fleet.fragments();
     assert!(before.iter().all(|fragments| fragments.len() >= 5));
-    // The delta loses the instance's previous entry, and gains one at its end.
+    // The delta loses the instance's previous entry, and gains one at its end, where the full partition splits.
     let new_counts: Vec<usize> =
         after.iter().zip(&before).map(|(new, old)| new.difference(old).count()).collect();
-    assert_eq!(new_counts, [1, 2, 1]);
+    assert_eq!(new_counts, [1, 3, 1]);
 }
 
 #[test]
