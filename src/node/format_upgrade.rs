@@ -1,8 +1,8 @@
 //! Upgrades the cluster's storage format, on the leader.
 //!
 //! A new cluster and the data of old releases have a format that is only replayed. The leader's first command raises it
-//! unconditionally, because admission has checked that the members support that. The same entry assigns
-//! the cluster ID, and begins the import of an initial registry. A later format needs the support of every member.
+//! to the newest format that every member supports. If a member does not respond, it uses the oldest written format,
+//! which admission has checked. The same entry assigns the cluster ID, and begins the import of an initial registry.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,13 +38,11 @@ async fn upgrade_while_leading(node: &NodeContext, highest: StorageFormat) {
         tokio::time::sleep(APPLIED_CHECK_INTERVAL).await;
     }
     loop {
-        let target = if machine.format() < StorageFormat::OLDEST_WRITTEN {
-            Some(StorageFormat::OLDEST_WRITTEN)
-        } else {
-            let others = consensus.status().nodes.into_keys().filter(|id| *id != consensus.node_id());
-            newest_common_format(peers.newest_formats_of(others).await, highest)
-        };
-        if let Some(target) = target.filter(|target| *target > machine.format()) {
+        let others = consensus.status().nodes.into_keys().filter(|id| *id != consensus.node_id());
+        let common = newest_common_format(peers.newest_formats_of(others).await, highest);
+        let oldest = StorageFormat::OLDEST_WRITTEN;
+        let target = common.map_or(oldest, |common| common.max(oldest));
+        if target > machine.format() {
             tracing::info!(format = target.number(), "upgrading the storage format");
             let commands = upgrade_commands(consensus, machine, target);
             if let Err(error) = proposer.propose(Submission::Leader(&commands)).await {

@@ -373,7 +373,6 @@ fn silences_end_independently_and_an_info_key_covers_no_outage() {
     register(addr, "ORDERS", 1, "UP");
     run_ok(&["put-status", "ORDERS", "i-1", "OUT_OF_SERVICE", &urls]);
     until_alert(addr, "application ORDERS", |alert| alert["severity"] == "info");
-    cluster.wait_for_newest_format();
     let silence = |key, duration, reason| {
         run_ok(&["alert", "silence", key, "--for", duration, "--reason", reason, &urls])
     };

@@ -21,7 +21,6 @@ fn words<'a>(line: &'a str, urls: &'a str) -> Vec<&'a str> {
 #[test]
 fn of_two_simultaneous_switches_one_is_rejected_whole() {
     let cluster = Cluster::start(3);
-    cluster.wait_for_newest_format();
     let addrs = cluster.addrs();
     for round in 0..10 {
         let app = format!("APP{round}");

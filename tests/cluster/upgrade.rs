@@ -34,6 +34,15 @@ fn register(node: &Node, id: &str) {
 }
 
 #[test]
+fn a_new_cluster_takes_its_first_write_in_the_newest_format() {
+    for size in [1, 3] {
+        let cluster = Cluster::start(size);
+        register(&cluster.nodes[0], "first");
+        assert_eq!(format(&cluster.nodes[0]), u64::from(StorageFormatRange::SUPPORTED.newest().number()));
+    }
+}
+
+#[test]
 fn rolling_upgrade_raises_format_once_all_nodes_support_it() {
     let current = u64::from(StorageFormatRange::SUPPORTED.newest().number());
     let mut cluster = Cluster::start(3);

@@ -128,16 +128,6 @@ impl Cluster {
         })
     }
 
-    /// A new cluster has the previous storage format for its first second.
-    pub fn wait_for_newest_format(&self) {
-        for addr in self.addrs() {
-            until("the node has the newest format", || {
-                let status = crate::Request::get("/api/cluster").expect(addr).value();
-                if status["format"] == status["newest_format"] { Ok(()) } else { Err(status.to_string()) }
-            });
-        }
-    }
-
     /// Calls [`Cluster::wait_converged`], then asserts that all nodes have the same state hash.
     pub fn assert_states_equal(&mut self) {
         let views = self.wait_converged();
