@@ -38,7 +38,11 @@ pub fn spring_documents(name: &str, count: usize, lease_secs: u32) -> Vec<Docume
 }
 
 pub fn spring_document(name: &str, number: usize, lease_secs: u32) -> Document {
-    let document = minimal_document(name, number, lease_secs);
+    spring_instance(&format!("{name}-{}", number / INSTANCES_PER_APP), number, lease_secs)
+}
+
+pub fn spring_instance(app: &str, number: usize, lease_secs: u32) -> Document {
+    let document = Document::new(app, &format!("i-{number}")).lease_secs(lease_secs);
     let address = [10, 2 + number / 62_500, number / 250 % 250, number % 250].map(|part| part.to_string());
     let host = format!("{}.pods.example.internal", address.join("-"));
     let (home, vip) = (format!("http://{host}:8080/"), document.app.to_lowercase());

@@ -7,6 +7,7 @@ mod availability;
 mod clients;
 mod expiry;
 mod history;
+mod interfaces;
 mod memory;
 mod readers;
 mod resources;
@@ -23,7 +24,7 @@ use tokio::runtime::Runtime;
 
 type Scenario = fn(&mut Cluster, &Runtime);
 
-pub const ALL: [(&str, Scenario); 17] = [
+pub const ALL: [(&str, Scenario); 18] = [
     ("catch_up", restarts::catch_up),
     ("churn", resources::churn),
     ("disk", resources::disk),
@@ -33,6 +34,7 @@ pub const ALL: [(&str, Scenario); 17] = [
     ("frozen_failover", availability::frozen_failover),
     ("graceful_shutdown", availability::graceful_shutdown),
     ("history", history::history),
+    ("interfaces", interfaces::interfaces),
     ("long_polls", readers::long_polls),
     ("mass_expiry", expiry::mass_expiry),
     ("peak_memory", memory::peak_memory),
@@ -59,7 +61,8 @@ pub fn run(name: &str) -> Option<()> {
     let load_average = || fs::read_to_string("/proc/loadavg").unwrap_or_default().trim().to_owned();
     println!("{name}, with flags {flags:?}");
     report("load average before", load_average());
-    let mut cluster = Cluster::start_prepared(3, |specs| {
+    let nodes = if name == "interfaces" { 1 } else { 3 };
+    let mut cluster = Cluster::start_prepared(nodes, |specs| {
         for spec in specs {
             spec.configure_for_benchmark();
             spec.extra_flags = flags.iter().map(|flag| (*flag).to_owned()).collect();

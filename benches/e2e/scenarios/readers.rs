@@ -272,7 +272,7 @@ pub fn xds_streams(cluster: &mut Cluster, runtime: &Runtime) {
 
     let (arrived, mut arrivals) = mpsc::unbounded_channel();
     for stream in 0..streams {
-        runtime.spawn(subscribe(addrs[stream % addrs.len()], stream, arrived.clone()));
+        runtime.spawn(subscribe(addrs[stream % addrs.len()], APP, stream, arrived.clone()));
         // Stagger the connections, since real clients do not start simultaneously.
         thread::sleep(Duration::from_micros(500));
     }
@@ -314,7 +314,7 @@ fn wait_for_all_clients(streams: usize, arrivals: &mpsc::UnboundedReceiver<Insta
 }
 
 /// Subscribes the way a gRPC client does, and reports the arrival time of each endpoints response.
-async fn subscribe(addr: SocketAddr, id: usize, arrived: mpsc::UnboundedSender<Instant>) {
+pub async fn subscribe(addr: SocketAddr, app: &str, id: usize, arrived: mpsc::UnboundedSender<Instant>) {
     let endpoint = Endpoint::from_shared(format!("http://{addr}")).expect("a valid URI");
     let channel = endpoint.connect().await.expect("a connection");
     let (requests, received) = mpsc::channel(TYPE_URLS.len() + 1);
@@ -322,7 +322,7 @@ async fn subscribe(addr: SocketAddr, id: usize, arrived: mpsc::UnboundedSender<I
         Node { id: format!("client-{id}"), user_agent_name: "gRPC test".to_owned(), ..Node::default() };
     let request_for = |type_index: usize, nonce: String| DiscoveryRequest {
         node: Some(node.clone()),
-        resource_names: vec![APP.to_lowercase()],
+        resource_names: vec![app.to_lowercase()],
         type_url: TYPE_URLS[type_index].to_owned(),
         response_nonce: nonce,
         ..DiscoveryRequest::default()
