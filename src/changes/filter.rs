@@ -1,11 +1,9 @@
 //! Filters that select the instances a subscriber watches.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use arcstr::ArcStr;
 use rs_registry_core::registry::{AppName, InstanceKey, LaneApp, Registration, Status, vip_names};
-use rs_registry_core::view::{AppView, View};
 
 use super::history::{ChangeKind, ChangeRecord, ZoneChange};
 
@@ -82,16 +80,6 @@ impl InstanceFilter {
     /// The selected VIP addresses, in lowercase; empty means all.
     pub fn vips(&self) -> &[String] {
         &self.vips
-    }
-
-    /// The applications that may have matching instances, sorted by name.
-    pub fn candidate_applications<'v>(&self, view: &'v View) -> Vec<&'v Arc<AppView>> {
-        let names: BTreeSet<&AppName> = match (self.apps(), self.vips()) {
-            ([], []) => return view.shared_applications().collect(),
-            ([], vips) => vips.iter().flat_map(|vip| view.applications_with_vip(vip)).collect(),
-            (apps, _) => apps.iter().collect(),
-        };
-        names.into_iter().filter_map(|name| view.shared_application(name)).collect()
     }
 
     /// Whether an instance matches. Decodes its document only if the filter requires it.

@@ -33,7 +33,8 @@ pub(crate) async fn prometheus(
     let machine = state.state_machine.clone();
     let build = move || {
         let view = machine.view();
-        let applications = filter.candidate_applications(&view).into_iter().map(Arc::as_ref);
+        let applications =
+            view.candidate_applications(filter.apps(), filter.vips()).into_iter().map(Arc::as_ref);
         prometheus_targets(applications, |app, registration| filter.matches(app, registration), gzip)
     };
     let targets = scan(&state, build).await?;

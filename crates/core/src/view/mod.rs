@@ -45,6 +45,7 @@ mod variants;
 mod vip;
 
 use std::borrow::Borrow;
+use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 pub use application::{AppView, NamedInstance};
@@ -258,6 +259,16 @@ impl View {
 
     pub fn shared_application(&self, app: &AppName) -> Option<&Arc<AppView>> {
         self.apps.get(app)
+    }
+
+    /// The applications that a filter by these names and VIPs may match, sorted by name. An empty list allows all.
+    pub fn candidate_applications(&self, apps: &[AppName], vips: &[String]) -> Vec<&Arc<AppView>> {
+        let names: BTreeSet<&AppName> = match (apps, vips) {
+            ([], []) => return self.shared_applications().collect(),
+            ([], vips) => vips.iter().flat_map(|vip| self.applications_with_vip(vip)).collect(),
+            (apps, _) => apps.iter().collect(),
+        };
+        names.into_iter().filter_map(|name| self.shared_application(name)).collect()
     }
 
     pub fn application_count(&self) -> usize {

@@ -108,8 +108,8 @@ impl WatchSnapshots {
             filter: filter.clone(),
             position: FeedPosition::end_of(applied.max(view.index())),
             cluster,
-            applications: filter
-                .candidate_applications(&view)
+            applications: view
+                .candidate_applications(filter.apps(), filter.vips())
                 .into_iter()
                 .map(AppView::for_slow_reader)
                 .collect(),
@@ -288,7 +288,7 @@ mod tests {
         let found = |name: &str, value: &str, after: Option<&InstanceKey>| {
             let mut filter = InstanceFilter::default();
             filter.add(name, value).expect("valid filter");
-            let applications = filter.candidate_applications(&view).into_iter();
+            let applications = view.candidate_applications(filter.apps(), filter.vips()).into_iter();
             let instances = applications.flat_map(|app| app.named_instances_after(after));
             let found = instances.map(|(app, id, _)| format!("{app}/{id}"));
             found.collect::<Vec<_>>().join(" ")
