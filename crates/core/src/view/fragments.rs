@@ -49,7 +49,7 @@ pub(super) trait FragmentSource {
 /// A fragment is cached with its leading separator, which every position but the first needs. The first
 /// position uses a slice that skips it. All views in which the instances are unchanged share the fragment,
 /// and pages that use it as a whole chunk share its bytes.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct FragmentCache {
     plain: VariantCache<FragmentKind, Bytes>,
     deflated: VariantCache<FragmentKind, DeflatedFragment>,
@@ -64,7 +64,7 @@ impl FragmentCache {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct DeflatedFragment {
     /// The separator, if any, as a stored block, followed by the deflated instances.
     bytes: Bytes,

@@ -22,13 +22,13 @@ const MIN_PARTITION_LEN: usize = 32;
 #[derive(Debug, Clone)]
 pub(super) struct PartitionedMap<K: Ord, V> {
     entries: OrdMap<K, V>,
-    /// Not in `others`, so that a small map allocates no second tree.
-    first: Arc<PartitionState>,
+    /// Inline, so that a small map allocates nothing for its partition. A clone shares the fragments that exist by then.
+    first: PartitionState,
     /// By their inclusive lower bounds, whose entries may have been removed since.
     others: OrdMap<K, Arc<PartitionState>>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct PartitionState {
     len: usize,
     fragments: FragmentCache,
@@ -44,7 +44,7 @@ pub(super) struct Partition<'m, K, V> {
 
 impl<K: Ord + Clone, V: Clone> PartitionedMap<K, V> {
     pub(super) fn new() -> Self {
-        Self { entries: OrdMap::new(), first: Arc::default(), others: OrdMap::new() }
+        Self { entries: OrdMap::new(), first: PartitionState::default(), others: OrdMap::new() }
     }
 
     pub(super) fn entries(&self) -> &OrdMap<K, V> {
@@ -68,7 +68,7 @@ impl<K: Ord + Clone, V: Clone> PartitionedMap<K, V> {
 
     /// The partitions, in key order.
     pub(super) fn partitions(&self) -> impl Iterator<Item = Partition<'_, K, V>> {
-        let others = self.others.iter().map(|(start, state)| (Some(start), state));
+        let others = self.others.iter().map(|(start, state)| (Some(start), &**state));
         once((None, &self.first)).chain(others).enumerate().map(|(number, (start, state))| {
             let position = PartPosition { is_first: number == 0, is_last: number == self.others.len() };
             Partition { map: &self.entries, start, state, position }
@@ -120,9 +120,9 @@ impl<K: Ord + Clone, V: Clone> PartitionedMap<K, V> {
     }
 
     fn store_partition(&mut self, start: Option<K>, len: usize) {
-        let state = Arc::new(PartitionState { len, fragments: FragmentCache::default() });
+        let state = PartitionState { len, fragments: FragmentCache::default() };
         match start {
-            Some(start) => drop(self.others.insert(start, state)),
+            Some(start) => drop(self.others.insert(start, Arc::new(state))),
             None => self.first = state,
         }
     }

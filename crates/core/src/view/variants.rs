@@ -52,6 +52,12 @@ impl<K: Copy + Eq, V> VariantCache<K, V> {
     }
 }
 
+impl<K: Copy + Eq, V: Clone> Clone for VariantCache<K, V> {
+    fn clone(&self) -> Self {
+        self.or(&Self::default())
+    }
+}
+
 impl<K, V> Default for VariantCache<K, V> {
     fn default() -> Self {
         Self(OnceLock::new())
