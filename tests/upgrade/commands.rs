@@ -6,6 +6,15 @@ use rs_registry_testkit::{Cluster, RELEASED};
 
 use super::versions::document;
 
+/// Returns whether the command succeeded, and its output.
+fn run_released(cluster: &Cluster, arguments: &str) -> (bool, String) {
+    let mut command = Command::new(&*RELEASED);
+    command.args(arguments.split(' ')).arg(format!("--urls=http://{}", cluster.addrs()[0]));
+    let output = command.current_dir(cluster.scratch("")).output().unwrap();
+    let text = String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned();
+    (output.status.success(), text)
+}
+
 #[test]
 #[ignore = "needs the released binary: tests/upgrade/run.sh"]
 fn released_cli_works_with_current_nodes() {
@@ -30,13 +39,27 @@ fn released_cli_works_with_current_nodes() {
         ("get readers", "caller"),
         ("drain ORDERS o-2 --settle 0s --peer-wait 0s", "every caller has fetched"),
         ("delete ORDERS o-2", "o-2"),
-        ("backup --out backup", "2 instances"),
         (&format!("cluster transfer-leader {successor}"), "is now the leader"),
     ] {
-        let mut command = Command::new(&*RELEASED);
-        command.args(arguments.split(' ')).arg(format!("--urls=http://{addr}"));
-        let output = command.current_dir(cluster.scratch("")).output().unwrap();
-        let text = String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned();
-        assert!(output.status.success() && text.contains(expected), "{arguments}: {text}");
+        let (succeeded, text) = run_released(&cluster, arguments);
+        assert!(succeeded && text.contains(expected), "{arguments}: {text}");
+    }
+}
+
+/// `backup` verifies what it saves, so it must know the cluster's format.
+#[test]
+#[ignore = "needs the released binary: tests/upgrade/run.sh"]
+fn released_cli_takes_backups_until_the_format_is_raised() {
+    for (flags, succeeds, expected) in [
+        (&["--max-format=9"][..], true, "2 instances"),
+        (&[], false, "upgrade to the version that the cluster runs"),
+    ] {
+        let cluster = Cluster::start_with(3, flags);
+        for id in ["o-1", "o-2"] {
+            assert_eq!(document("ORDERS", id).register().expect(cluster.addrs()[0]).status, 204);
+        }
+        let (succeeded, text) = run_released(&cluster, "backup --out backup");
+        assert!(succeeded == succeeds && text.contains(expected), "{flags:?}: {text}");
+        assert_eq!(cluster.scratch("backup").exists(), succeeds);
     }
 }
