@@ -415,9 +415,10 @@ fn describe_shared_attribute(
         let is_shared = unhealthy.len() > 1 && unhealthy.iter().all(|it| value(it) == Some(first));
         (is_shared && app.instances.iter().any(|it| value(it) != Some(first))).then_some(first)
     };
-    let version =
-        shared(|it| it.version()).map(|version| format!(" All unhealthy instances run version {version}."));
+    let version = shared(|instance| instance.version())
+        .map(|version| format!(" All unhealthy instances run version {version}."));
     version.or_else(|| {
-        shared(|it| it.summary.zone).map(|zone| format!(" All unhealthy instances are in zone {zone}."))
+        shared(|instance| instance.summary.zone)
+            .map(|zone| format!(" All unhealthy instances are in zone {zone}."))
     })
 }

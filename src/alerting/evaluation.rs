@@ -167,7 +167,8 @@ impl InstanceReport {
         }
         for Digest { name, row, .. } in steady.iter().map(Arc::as_ref) {
             let zones = row.zones().map(|(zone, up)| (("zone", zone), up));
-            let whole = [(APPLICATION_LABEL, name.as_str()), ALL_INSTANCES].map(|it| (it, row.counts().up));
+            let whole =
+                [(APPLICATION_LABEL, name.as_str()), ALL_INSTANCES].map(|label| (label, row.counts().up));
             for (scope, up) in zones.chain(whole) {
                 let Some(tally) = tallies.get_mut(&scope) else { continue };
                 tally.registered += up;

@@ -69,7 +69,7 @@ impl Digest {
         let scanned = ScannedApplication::new(app.name(), &instances, &no_history, 0)?;
         let is_enough = |minimum: u32| (1..=instances.len()).contains(&(minimum as usize));
         let is_steady = !scanned.is_lane
-            && instances.iter().filter_map(|it| it.min_instances).all(is_enough)
+            && instances.iter().filter_map(|instance| instance.min_instances).all(is_enough)
             && client_misconfigurations(std::slice::from_ref(&scanned), true, false).is_empty();
         let late_after_ms = instances.iter().map(|scanned| late_after_ms(scanned.lease_terms())).min()?;
         is_steady.then(|| Self {
@@ -77,7 +77,7 @@ impl Digest {
             row: HealthyRow::of(&scanned),
             has_remote_instances: instances.iter().any(|it| !is_local(&it.summary)),
             late_after_ms,
-            hosts: instances.iter().map(|it| hash(it.summary.ip_addr)).collect(),
+            hosts: instances.iter().map(|instance| hash(instance.summary.ip_addr)).collect(),
             addresses: instances.iter().filter_map(address).collect(),
         })
     }

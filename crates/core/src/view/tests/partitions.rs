@@ -60,7 +60,8 @@ impl Fleet {
             FetchKind::Full => (1, self.instances.values().collect()),
             FetchKind::Delta => (self.view.index() + 1, changes.iter().map(|(_, change)| change).collect()),
         };
-        let (version, hash) = (version.to_string(), self.view.statuses().hashcode());
+        let version = version.to_string();
+        let hash = self.view.statuses().hashcode();
         let mut page = applications_header(format, &version, &hash);
         if !listed.is_empty() {
             application_fragment(format, &key(APP, "any").app, listed.into_iter(), &mut page);
