@@ -84,6 +84,10 @@ impl OutboxEntry {
         self.pending.cancelled && (self.since_ms <= resumed_ms || self.since.elapsed() >= MIN_RESTART_TIME)
     }
 
+    pub(crate) fn into_status_change(self) -> Self {
+        Self { pending: PendingActions { status: self.pending.status, ..PendingActions::default() }, ..self }
+    }
+
     pub(crate) fn age(&self) -> Duration {
         self.since.elapsed()
     }
@@ -98,7 +102,7 @@ pub(crate) struct Outbox {
     entries: HashMap<InstanceKey, OutboxEntry, RandomState>,
     /// Send queue for changes, in log order.
     changes: VecDeque<InstanceKey>,
-    /// Changes that could not be sent safely, in log order.
+    /// Changes that could not be sent safely or that the peer did not confirm, in log order.
     postponed: VecDeque<InstanceKey>,
     /// Send queue for renewals. A renewal that was later upgraded to a change is in both queues.
     renewals: VecDeque<InstanceKey>,

@@ -1,5 +1,7 @@
 //! Interprets a Eureka peer's response to a replication batch.
 
+use std::collections::BTreeSet;
+
 use hyper::StatusCode;
 use rs_registry_core::eureka::{BatchAction, ItemResponse, decode_batch_response};
 use rs_registry_core::registry::InstanceKey;
@@ -66,7 +68,7 @@ pub(crate) enum FollowUp<'a> {
     Register,
     /// Adopt the peer's newer version of the instance.
     Adopt(&'a ItemResponse),
-    /// The item failed and is not retried.
+    /// The item failed. Only [a status change](unconfirmed_status_changes) is retried.
     Rejected(String),
 }
 
@@ -79,6 +81,28 @@ pub(crate) fn follow_up<'a>(sent: &SentItem, response: &'a ItemResponse) -> Foll
         (BatchAction::Heartbeat, _) if response.entity.is_some() => FollowUp::Adopt(response),
         (action, status) => FollowUp::Rejected(format!("{action:?} of {} failed: {status}", sent.key)),
     }
+}
+
+/// Returns the instances whose status change must be sent again, including those without a response.
+///
+/// Any other lost item heals: a heartbeat restores a registration, and a lease expires without its deregistration.
+/// But nothing repeats a status change, and a drain must not count it as delivered.
+pub(crate) fn unconfirmed_status_changes<'s>(
+    sent: &'s [SentItem],
+    responses: &[ItemResponse],
+) -> BTreeSet<&'s InstanceKey> {
+    let mut unconfirmed = BTreeSet::new();
+    for (index, item) in sent.iter().enumerate() {
+        let is_status_change =
+            matches!(item.action, BatchAction::StatusUpdate | BatchAction::DeleteStatusOverride);
+        // After a 404, the peer does not list the instance. After a 403, it accepts nothing of this application.
+        let status_code = responses.get(index).map(|response| response.status_code);
+        let is_settled = matches!(status_code, Some(200..=299 | 403 | 404));
+        if is_status_change && !is_settled {
+            unconfirmed.insert(&item.key);
+        }
+    }
+    unconfirmed
 }
 
 /// Formats an error and its source chain on one line.

@@ -23,7 +23,7 @@ use super::items::{ClientAction, items};
 use super::outbox::{BacklogSnapshot, Outbox, OutboxEntry, StatusAction};
 use super::peer_copy::{PeerCopies, read_copies};
 use super::renewals::RenewalScanner;
-use super::response::{BatchResult, FollowUp, SentItem, follow_up};
+use super::response::{BatchResult, FollowUp, SentItem, follow_up, unconfirmed_status_changes};
 use super::{EurekaPeer, QueueStatus};
 use crate::alerting::HealthMonitor;
 use crate::changes::{ChangeKind, FeedPosition};
@@ -478,6 +478,7 @@ impl<'s> PeerSender<'s> {
         match result {
             BatchResult::Accepted(responses) => {
                 self.on_accepted(sent.len());
+                self.postpone_unconfirmed(entries, &sent, &responses);
                 let adopted = self.handle_responses(&sent, &responses);
                 self.adopt(adopted).await;
             }
@@ -485,7 +486,7 @@ impl<'s> PeerSender<'s> {
                 self.outbox.requeue(entries);
                 self.fail_over(&reason).await;
             }
-            BatchResult::Rejected(reason) => self.on_rejected(entries, &reason),
+            BatchResult::Rejected(reason) => self.on_rejected(entries, &sent, &reason),
         }
     }
 
@@ -529,22 +530,38 @@ impl<'s> PeerSender<'s> {
     }
 
     /// A peer rejects a whole batch if it cannot parse one item. Bisect to isolate that item.
-    fn on_rejected(&mut self, entries: Vec<OutboxEntry>, reason: &str) {
+    fn on_rejected(&mut self, entries: Vec<OutboxEntry>, sent: &[SentItem], reason: &str) {
         self.peer.health().record_error(reason.to_owned(), Instant::now());
         match &entries[..] {
             [] => {}
             [one] => {
-                tracing::warn!(
-                    peer = %self.peer.name, instance = %one.key, reason,
-                    "Eureka peer rejected a change; dropping it"
-                );
+                // A status change is retried every second, which would flood the log.
+                if one.pending.status.is_none() {
+                    tracing::warn!(
+                        peer = %self.peer.name, instance = %one.key, reason,
+                        "Eureka peer rejected a change; dropping it"
+                    );
+                }
                 self.peer.health().update_counts(|counts| counts.rejected += 1);
+                self.postpone_unconfirmed(entries, sent, &[]);
             }
             many => {
                 self.batch_limit = many.len() / 2;
                 self.outbox.requeue(entries);
             }
         }
+    }
+
+    /// Retries only the status change of an entry, because its registration may be what the peer cannot parse.
+    fn postpone_unconfirmed(
+        &mut self,
+        entries: Vec<OutboxEntry>,
+        sent: &[SentItem],
+        responses: &[ItemResponse],
+    ) {
+        let unconfirmed = unconfirmed_status_changes(sent, responses);
+        let retried = entries.into_iter().filter(|entry| unconfirmed.contains(&entry.key));
+        self.outbox.postpone(retried.map(OutboxEntry::into_status_change).collect());
     }
 
     /// Handles the per-item responses and returns those that carry a newer version of an instance.

@@ -284,3 +284,66 @@ fn rejected_item_does_not_block_other_items() {
     ids.iter().for_each(|id| server.wait_for_actions(id, &["Register"]));
     server.wait_for_actions("spoils", &[]);
 }
+
+/// Drains the instance through a follower, and returns the result.
+fn drain(cluster: &mut Cluster, id: &str, timeout: &str) -> Value {
+    let query = format!("value=OUT_OF_SERVICE&wait=readers&settle=0s&peer_wait=1ms&timeout={timeout}");
+    let request = Request::put(&format!("/eureka/apps/APP/{id}/status?{query}"));
+    let follower = cluster.follower();
+    request.expect(cluster.addrs()[follower]).value()
+}
+
+#[test]
+fn status_change_is_retried_until_the_peer_confirms_it() {
+    type Failure = fn(&[Value]) -> (u16, Value);
+    let failures: [(&str, Failure); 3] = [
+        ("failed-item", |items| batch_response(items, |_| json!({"statusCode": 500}))),
+        ("failed-batch", |_| (500, Value::Null)),
+        ("login-page", |_| (200, json!("Please sign in"))),
+    ];
+    let server = EurekaServer::start();
+    let mut cluster = cluster_replicating_to(&server);
+    let addr = cluster.addrs()[0];
+    for (id, failure) in failures {
+        assert_eq!(send(&document(id).register(), addr), 204);
+        server.wait_for_actions(id, &["Register"]);
+        server.set_handler(move |items| {
+            if items.iter().any(|item| item["id"] == id) {
+                failure(items)
+            } else {
+                batch_response(items, |_| json!({"statusCode": 200}))
+            }
+        });
+        let failed = drain(&mut cluster, id, "3s");
+        assert_eq!(failed["peers"]["unaccepted"].as_array().map(Vec::len), Some(1), "{id}: {failed}");
+        assert_ne!(failed["state"], "drained", "{id}: {failed}");
+
+        let bystander = format!("after-{id}");
+        assert_eq!(send(&document(&bystander).register(), addr), 204);
+        until("later changes pass the retried one", || {
+            server.actions_of(&bystander).pop().ok_or_else(String::new)
+        });
+
+        server.accept_all();
+        let drained = drain(&mut cluster, id, "15s");
+        assert_eq!(drained["state"], "drained", "{id}: {drained}");
+        assert_eq!(server.actions_of(id).last().map(String::as_str), Some("StatusUpdate"), "{id}");
+    }
+}
+
+#[test]
+fn drain_does_not_wait_for_a_peer_that_cannot_list_the_instance() {
+    let server = EurekaServer::start();
+    let mut cluster = cluster_replicating_to(&server);
+    server.set_handler(|items| {
+        if items.iter().any(|item| item["id"] == "unparsable" && item["action"] == "Register") {
+            return (400, Value::Null);
+        }
+        batch_response(items, |item| json!({"statusCode": if item["id"] == "forbidden" { 403 } else { 404 }}))
+    });
+    for id in ["unparsable", "forbidden"] {
+        assert_eq!(send(&document(id).register(), cluster.addrs()[0]), 204);
+        let drained = drain(&mut cluster, id, "15s");
+        assert_eq!(drained["state"], "drained", "{id}: {drained}");
+    }
+}
