@@ -2,6 +2,7 @@
 //! metadata.
 
 use std::collections::HashSet;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,20 +35,29 @@ pub(crate) async fn renew(
     TargetInstance { key, lane, format, .. }: TargetInstance,
     request: Request,
 ) -> Result<HttpResponse, HttpError> {
-    let origin = request::origin(request.headers());
+    let (head, _body) = request.into_parts();
+    let client = &arrival.connection.client;
+    let origin = request::origin(&head.headers);
     let is_from_client = origin == Origin::Client;
     // The command takes the key, so copy it only if the prober needs it afterward.
-    let is_probed = is_from_client && arrival.connection.client.heartbeats.is_some();
-    let probed_key = is_probed.then(|| key.clone());
+    let is_probed = is_from_client && client.heartbeats.is_some();
+    let heartbeat = is_probed.then(|| ProbedHeartbeat {
+        key: key.clone(),
+        source: client.direct_source(&head.headers),
+        resends_after_reset: resends_after_reset(&head.headers),
+    });
     inject!(RejectsFromLocalState if !state.is_listed(&key) => return Ok(empty(StatusCode::NOT_FOUND)));
-    let command = renewal(key, origin, &QueryParameters::new(request.uri().query()))?;
-    let is_deferrable = is_from_client && request.extensions().get::<AfterIdle>().is_some();
+    let command = renewal(key, origin, &QueryParameters::new(head.uri.query()))?;
+    let is_deferrable = is_from_client && head.extensions.get::<AfterIdle>().is_some();
     let mode = if is_deferrable { WriteMode::Deferrable } else { WriteMode::Immediate };
+    // Freed before the wait for the commit, so that the next request reuses memory that is still in the CPU's cache.
+    // The body stays, because hyper closes the connection if it is dropped before it has arrived.
+    drop(head);
 
     Ok(match state.write(&requester, command, mode).await? {
         CommandOutcome::Done => {
-            if let Some(key) = &probed_key {
-                watch_connection(&state, &arrival.connection.client, key, &request);
+            if let Some(heartbeat) = &heartbeat {
+                watch_connection(&state, client, heartbeat);
             }
             empty(StatusCode::OK)
         }
@@ -79,22 +89,30 @@ fn renewal(key: InstanceKey, origin: Origin, parameters: &QueryParameters<'_>) -
     Ok(Command::Renew { key, last_dirty_ms: parameters.last_dirty_ms()?, overridden, reported, origin })
 }
 
+/// What the prober needs of a heartbeat's request.
+struct ProbedHeartbeat {
+    key: InstanceKey,
+    /// `None` behind a proxy.
+    source: Option<IpAddr>,
+    resends_after_reset: bool,
+}
+
 /// Lets the prober suspect the instance when the connection that carries its heartbeats ends.
-fn watch_connection(state: &AppState, client: &ConnectedClient, key: &InstanceKey, request: &Request) {
+fn watch_connection(state: &AppState, client: &ConnectedClient, heartbeat: &ProbedHeartbeat) {
     let Some(prober) = &state.leases.prober else { return };
     let Some(heartbeats) = &client.heartbeats else { return };
-    let is_newly_watched = prober.record_heartbeat(heartbeats, key, client.direct_source(request.headers()));
-    if is_newly_watched && resends_after_reset(request) {
+    let is_newly_watched = prober.record_heartbeat(heartbeats, &heartbeat.key, heartbeat.source);
+    if is_newly_watched && heartbeat.resends_after_reset {
         client.connection.enable_keepalive();
     }
 }
 
 /// A keepalive timeout during a brief network fault resets the client's next request. Go's `net/http` does not resend a
 /// PUT, so it would lose that heartbeat.
-fn resends_after_reset(request: &Request) -> bool {
+fn resends_after_reset(headers: &HeaderMap) -> bool {
     // Kratos sends the second.
     const GO_AGENTS: [&[u8]; 2] = [b"Go-http-client/", b"go-eureka-client"];
-    let agent = request.headers().get(USER_AGENT).map(|agent| agent.as_bytes()).unwrap_or_default();
+    let agent = headers.get(USER_AGENT).map(|agent| agent.as_bytes()).unwrap_or_default();
     !GO_AGENTS.iter().any(|prefix| agent.starts_with(prefix))
 }
 

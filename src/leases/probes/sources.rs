@@ -67,16 +67,20 @@ impl Prober {
         was_direct: bool,
     ) -> bool {
         let Some(registered) = registered else { return false };
-        let is_listed = self.networks.permits(registered);
+        let is_direct = source.is_some_and(|source| lock(&self.sources).is_direct(source, registered));
+        if is_direct != was_direct {
+            self.queue_source(key, is_direct.then_some(registered));
+        }
+        is_direct || self.networks.permits(registered)
+    }
+
+    fn queue_source(&self, key: &InstanceKey, direct_address: Option<IpAddr>) {
         let has_marks = self.has_marks();
         let mut sources = lock(&self.sources);
-        let is_direct = source.is_some_and(|source| sources.is_direct(source, registered));
         // A new cluster raises its format within seconds, but `max_format` can prevent that indefinitely.
-        let has_room = has_marks || sources.unrecorded.len() < MAX_PER_ENTRY;
-        if is_direct != was_direct && has_room {
-            sources.unrecorded.insert(key.clone(), is_direct.then_some(registered));
+        if has_marks || sources.unrecorded.len() < MAX_PER_ENTRY {
+            sources.unrecorded.insert(key.clone(), direct_address);
         }
-        is_listed || is_direct
     }
 
     /// Runs until dropped.
