@@ -9,7 +9,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
-    KeyUsagePurpose, SanType, SigningKey,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType, SigningKey,
 };
 use rustls::client::WantsClientCert;
 use rustls::crypto::ring;
@@ -72,7 +72,7 @@ impl TestCa {
         // OpenSSL treats a certificate as self-signed if its subject equals its issuer's.
         params.distinguished_name.push(DnType::CommonName, "test CA");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = KeyPair::generate().expect("generate key");
+        let key = generate_key();
         Self(CertifiedIssuer::self_signed(params, key).expect("self-sign CA"))
     }
 
@@ -89,7 +89,7 @@ impl TestCa {
         if marking != CaMarking::TrueWithoutKeyCertSign {
             params.key_usages.push(KeyUsagePurpose::KeyCertSign);
         }
-        let key = KeyPair::generate().expect("generate key");
+        let key = generate_key();
         Self(CertifiedIssuer::self_signed(params, key).expect("self-sign certificate"))
     }
 
@@ -126,7 +126,7 @@ impl TestCa {
         params.distinguished_name.push(DnType::CommonName, "intermediate test CA");
         params.use_authority_key_identifier_extension = true;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = KeyPair::generate().expect("generate key");
+        let key = generate_key();
         Self(CertifiedIssuer::signed_by(params, key, &self.0).expect("sign CA"))
     }
 
@@ -168,7 +168,7 @@ impl TestCa {
     }
 
     fn issue_with(&self, mut params: CertificateParams, not_after: SystemTime) -> IssuedCert {
-        let key = KeyPair::generate().expect("generate key");
+        let key = generate_key();
         params.not_after = not_after.into();
         params.use_authority_key_identifier_extension = true;
         let cert = params.signed_by(&key, &self.0).expect("sign certificate");
@@ -257,4 +257,9 @@ fn client_config_builder(ca_pem: &str) -> ConfigBuilder<ClientConfig, WantsClien
         .with_safe_default_protocol_versions()
         .expect("supported TLS versions")
         .with_root_certificates(roots)
+}
+
+/// The same kind of key as `init` creates.
+fn generate_key() -> KeyPair {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).expect("generate key")
 }

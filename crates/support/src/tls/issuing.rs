@@ -5,7 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
-    KeyPair, KeyUsagePurpose, SerialNumber,
+    KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SerialNumber,
 };
 use rustls::sign::CertifiedKey;
 
@@ -39,9 +39,9 @@ pub enum IssuingError {
     Signing(#[from] rcgen::Error),
 }
 
-/// An ECDSA P-256 key.
+/// An ECDSA P-256 key. Envoy rejects other curves by default, and their handshakes cost more CPU.
 pub fn generate_key() -> Result<String, IssuingError> {
-    Ok(KeyPair::generate()?.serialize_pem())
+    Ok(KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?.serialize_pem())
 }
 
 pub fn create_ca(key: &str) -> Result<String, IssuingError> {
@@ -148,4 +148,15 @@ fn certificate_params(
     params.not_before = now - MAX_CLOCK_SKEW;
     params.not_after = now + validity;
     Ok(params)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn generated_keys_use_the_curve_that_envoy_accepts() {
+        let key = parse_key(&generate_key().unwrap()).unwrap();
+        assert_eq!(key.algorithm(), &PKCS_ECDSA_P256_SHA256);
+    }
 }
