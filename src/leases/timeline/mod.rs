@@ -7,10 +7,10 @@
 //! | User | Query | Longest stall |
 //! | --- | --- | --- |
 //! | The lease clock, and probes | [`RenewalTimeline::blocker`] | 0.3 s |
-//! | Path faults | [`Tick::is_uninterrupted`] | 1 s |
-//! | Holds after `stalls` that add up to a gap | [`Tick::stall_start_ms`] | 2 s |
+//! | Path faults | `Tick::is_uninterrupted` | 1 s |
+//! | Holds after `stalls` that add up to a gap | `Tick::stall_start_ms` | 2 s |
 //! | Overdue marks, and alerts | [`RenewalTimeline::clock`] | 3 s |
-//! | Holds after a `gap`, and its event in the history | [`Tick::ended_gap_start_ms`] | 5 s |
+//! | Holds after a `gap`, and its event in the history | `Tick::ended_gap_start_ms` | 5 s |
 
 mod gap;
 mod jumps;

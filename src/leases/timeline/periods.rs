@@ -63,7 +63,7 @@ impl HealthClock {
         self.earlier_periods.iter().map(|(_, end)| *end).fold(self.now_ms, i64::max)
     }
 
-    /// The health that every surface reports. `Up` is [`Registration::is_healthy`], which the history counts.
+    /// The health that every surface reports. `Up` is `Registration::is_healthy`, which the history counts.
     pub fn health(self, instance: &InstanceView) -> InstanceHealth {
         if let Some(mark) = instance.registration().effective_mark() {
             // An instance that hangs can fail its health check before its heartbeats are missed.
