@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rs_registry_testkit::{Cluster, Document, MetricSamples, run_err, until_within};
+use rs_registry_testkit::{Cluster, Document, MetricSamples, run, until_within};
 
 use super::super::application::ClientProcess;
 use super::super::drivers::{BOOT_3_DEFAULT_TRANSPORT, BOOT_4_DEFAULT_TRANSPORT, Transport, java};
@@ -80,7 +80,7 @@ fn assert_drain_times_out(addr: SocketAddr) {
     let document = Document::new("OLD", "old-1").lease_secs(3600);
     document.register().expect_eventually(addr, 204);
     let started_at = Instant::now();
-    let error = run_err(&[
+    let output = run(&[
         "drain",
         "OLD",
         "old-1",
@@ -89,5 +89,7 @@ fn assert_drain_times_out(addr: SocketAddr) {
         "--timeout=170s",
         &format!("--urls=http://{addr}"),
     ]);
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(5), "only the frozen node blocks the drain: {error}");
     assert!(started_at.elapsed() >= Duration::from_secs(170), "{error}");
 }
