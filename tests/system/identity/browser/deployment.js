@@ -54,6 +54,8 @@ class Deployment {
     this.proxied.push({ path: request.url, addr });
     const options = { method: request.method, path: request.url, headers: request.headers, agent: false };
     const upstream = http.request(`http://${addr}`, options, (reply) => {
+      // A navigation cancels the page's requests, and `pipeline` throws if the browser has already disconnected.
+      if (response.destroyed) return void reply.destroy();
       response.writeHead(reply.statusCode, reply.rawHeaders);
       pipeline(reply, response, () => {});
     });
