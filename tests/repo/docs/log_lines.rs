@@ -1,4 +1,4 @@
-//! Checks that `docs/reference/log-messages.md` documents every warning and error that the server logs.
+//! Checks that every warning and error of the server explains itself, or is in `docs/reference/log-messages.md`.
 
 use std::fs;
 use std::path::Path;
@@ -10,6 +10,52 @@ const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../..");
 const SOURCES: [&str; 4] = ["src", "crates/core/src", "crates/support/src", "crates/client-cli/src"];
 /// Stands in for the variable parts of a log message.
 const WILDCARD: char = '…';
+/// The first words of the messages that state their own fix or need none, and that the page therefore omits.
+const SELF_EXPLANATORY: &[&str] = &[
+    "Raft did not shut down cleanly",
+    "[[certificate]] in the auth file has no effect",
+    "after a disk loss, this node …",
+    "auth file has no users or tokens",
+    "cannot restrict access to the data directory",
+    "cannot transfer leadership",
+    "client certificate failed the TLS handshake",
+    "client certificate is a trusted CA",
+    "client is misconfigured",
+    "client sent HTTP to an HTTPS port",
+    "client sent HTTPS to an HTTP port",
+    "connection limit almost reached",
+    "dashboard sign-in failed",
+    "duplicate node ID …",
+    "failed to accept …",
+    "failed to decode append request",
+    "failed to quarantine the state",
+    "failed to raise the soft open file limit",
+    "failed to reload …",
+    "failed to remove …",
+    "identity rejected",
+    "initial_cluster lists nodes that are not members",
+    "join request rejected",
+    "log time is ahead of the wall clock",
+    "no leader: …",
+    "node withdrew from the cluster",
+    "node … cannot auto-join the cluster yet",
+    "open file limit is …",
+    "peer_addr … resolves to …",
+    "rejected peer request addressed to another node",
+    "state differs from a peer's",
+    "the environment variable … has no effect",
+    "the founders list different members",
+    "the successor did not take over in time",
+    "this node began to bootstrap with the members",
+    "this node is empty and is waiting for",
+    "this node is empty and may only join a cluster",
+    "this node is empty, and node …",
+    "this node is unreachable at its membership address …",
+    "two processes share an instance ID",
+    "two voters tolerate no failure",
+    "webhook returned 410 Gone",
+    "xDS stream limit reached",
+];
 
 /// The string literals in the source, with each format placeholder replaced by [`WILDCARD`].
 #[derive(Default)]
@@ -123,7 +169,8 @@ fn row_matches(row: &str, text: &str) -> bool {
 #[test]
 fn every_warning_and_error_is_documented() {
     let cells = PAGE.lines().filter_map(|line| line.strip_prefix("| ")?.split_once(" |"));
-    let rows: Vec<&str> = cells.flat_map(|(cell, _)| cell.split('`').skip(1).step_by(2)).collect();
+    let mut rows: Vec<&str> = cells.flat_map(|(cell, _)| cell.split('`').skip(1).step_by(2)).collect();
+    rows.extend(SELF_EXPLANATORY);
 
     let mut literals = SourceLiterals::default();
     SOURCES.iter().for_each(|source| literals.read(&Path::new(ROOT).join(source)));
@@ -138,7 +185,7 @@ fn every_warning_and_error_is_documented() {
     let changes: Vec<String> = missing.chain(stale).collect();
     assert!(
         changes.is_empty(),
-        "update the tables in docs/reference/log-messages.md:\n{}",
+        "update SELF_EXPLANATORY or the tables in docs/reference/log-messages.md:\n{}",
         changes.join("\n")
     );
 }
