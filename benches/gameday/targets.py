@@ -1,12 +1,8 @@
 """The columns of the report: a registry, its settings, and the clients' properties."""
 
-import tomllib
 from dataclasses import dataclass, field
 from pathlib import Path
 
-INIT_TEMPLATE = tomllib.loads(Path("deploy/systemd/node.toml").read_text())
-# The settings from `init` that affect callers. Probes cannot leave the network namespace of run.sh.
-INIT = {"probe_networks": INIT_TEMPLATE["probe_networks"]}
 TUNED_EUREKA: dict[str, object] = {
     "eureka.server.use-read-only-response-cache": False,
     "eureka.server.eviction-interval-timer-in-ms": 1000,
@@ -42,12 +38,11 @@ TARGETS = {
     "tuned-eureka": Target(is_eureka=True, settings=TUNED_EUREKA),
     "default": Target(),
     "translated": Target(is_translated=True),
-    "init": Target(settings=INIT),
     "eureka-recommended": Target(is_eureka=True, client_properties=RECOMMENDED_CLIENTS),
     "tuned-eureka-recommended": Target(is_eureka=True, settings=TUNED_EUREKA, client_properties=RECOMMENDED_CLIENTS),
-    "recommended": Target(settings=INIT, client_properties=RECOMMENDED_CLIENTS),
+    "recommended": Target(client_properties=RECOMMENDED_CLIENTS),
     "tuned-eureka-one-second": Target(is_eureka=True, settings=TUNED_EUREKA, client_properties=ONE_SECOND_CLIENTS),
-    "one-second": Target(settings=INIT, client_properties=ONE_SECOND_CLIENTS),
+    "one-second": Target(client_properties=ONE_SECOND_CLIENTS),
 }
 
 
