@@ -9,8 +9,10 @@ use rs_registry_testkit::{Cluster, Credentials, NodeBinary, Request, Response, e
 use crate::versions::document;
 
 const REQUESTS_PER_BASE_PATH: usize = 4000;
-/// Each line starts with a path. Leave out a new route in [`paths`] until it is released.
+/// Each line starts with a path.
 const ROUTES: &str = include_str!("../../src/http/routing/expected_routes.txt");
+/// The routes that the latest release lacks. Empty this after a release.
+const UNRELEASED_ROUTES: &[&str] = &["/api/statuses"];
 
 const METHODS: &str = "GET GET GET GET PUT PUT POST POST DELETE HEAD OPTIONS PATCH TRACE PURGE";
 const SEGMENTS: &str = "eureka v1 v2 apps delta status api A i . .. ; ;x % %2F %25 %2541 %00 %ff %C5%BC + * \
@@ -67,8 +69,9 @@ fn random_requests_get_the_same_responses() {
 
 fn paths() -> Vec<&'static str> {
     let paths = ROUTES.lines().filter_map(|line| line.split([' ', ':']).next());
+    let released = paths.filter(|path| !UNRELEASED_ROUTES.contains(path));
     // The event stream does not end.
-    paths.filter(|path| *path != "/api/dashboard/events").collect()
+    released.filter(|path| *path != "/api/dashboard/events").collect()
 }
 
 /// The parts of a response that depend on neither the time nor the version.
