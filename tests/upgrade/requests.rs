@@ -30,6 +30,8 @@ const HEADERS: [(&str, &str); 7] = [
 ];
 /// Of the other headers, only the names are compared.
 const COMPARED_HEADERS: [&str; 5] = ["allow", "location", "content-type", "www-authenticate", "retry-after"];
+/// The latest release does not send this with Prometheus targets.
+const ADDED_HEADER: &str = "cache-control";
 
 #[test]
 #[ignore = "needs a released binary; run tests/upgrade/run.sh"]
@@ -60,7 +62,10 @@ fn random_requests_get_the_same_responses() {
             // A backup's permit is released only after its response, so the next one may get a 503.
             let [released, current] = addrs.map(|addr| request.expect_available(addr));
             let sent = String::from_utf8_lossy(&request.bytes(addrs[1])).into_owned();
-            assert_eq!(summary(&current), summary(&released), "seed {seed}, base path {base:?}:\n{sent}");
+            let expected = summary(&released);
+            let mut actual = summary(&current);
+            actual.1.retain(|name, _| name != ADDED_HEADER || expected.1.contains_key(name));
+            assert_eq!(actual, expected, "seed {seed}, base path {base:?}:\n{sent}");
             statuses.insert(current.status);
         }
         assert!(statuses.is_superset(&[200, 204, 400, 401, 403, 404, 405, 406, 415].into()), "{statuses:?}");
@@ -85,8 +90,20 @@ fn summary(response: &Response) -> (u16, BTreeMap<String, &str>, Option<String>)
     // Cookies are offered at a limited rate.
     headers.remove("set-cookie");
     let is_rejection = response.status >= 400 && response.status != 404;
-    let text = is_rejection.then(|| response.text());
+    let text = is_rejection.then(|| without_valid_names(response.text()));
     (response.status, headers, text)
+}
+
+/// The error for an unknown parameter or field ends with the valid names, to which a version may add.
+fn without_valid_names(text: String) -> String {
+    for (error, list_start) in [("unknown parameter", ": use "), ("unknown field", ", expected ")] {
+        if let Some((cause, _)) = text.split_once(list_start)
+            && cause.contains(error)
+        {
+            return cause.to_owned();
+        }
+    }
+    text
 }
 
 fn random_request(rng: &mut StdRng, base: &str, paths: &[&str]) -> Request {
