@@ -599,10 +599,56 @@ pub struct UpstreamTlsContext {
 pub mod upstream_tls_context {
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct CommonTlsContext {
+        #[prost(message, optional, tag = "1")]
+        pub tls_params: ::core::option::Option<super::TlsParameters>,
         #[prost(message, optional, tag = "3")]
         pub validation_context: ::core::option::Option<
             super::CertificateValidationContext,
         >,
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TlsParameters {
+    #[prost(enumeration = "tls_parameters::TlsProtocol", tag = "2")]
+    pub tls_maximum_protocol_version: i32,
+}
+/// Nested message and enum types in `TlsParameters`.
+pub mod tls_parameters {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum TlsProtocol {
+        TlsAuto = 0,
+        TlSv13 = 4,
+    }
+    impl TlsProtocol {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::TlsAuto => "TLS_AUTO",
+                Self::TlSv13 => "TLSv1_3",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "TLS_AUTO" => Some(Self::TlsAuto),
+                "TLSv1_3" => Some(Self::TlSv13),
+                _ => None,
+            }
+        }
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]

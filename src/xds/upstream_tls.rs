@@ -10,10 +10,11 @@ use rs_registry_core::registry::scoped_ipv6;
 
 use super::clusters::string_struct;
 use super::message::subject_alt_name_matcher::SanType;
+use super::message::tls_parameters::TlsProtocol;
 use super::message::upstream_tls_context::CommonTlsContext;
 use super::message::{
-    CertificateValidationContext, DataSource, StringMatcher, Struct, SubjectAltNameMatcher, TransportSocket,
-    TransportSocketMatch, UpstreamTlsContext,
+    CertificateValidationContext, DataSource, StringMatcher, Struct, SubjectAltNameMatcher, TlsParameters,
+    TransportSocket, TransportSocketMatch, UpstreamTlsContext,
 };
 use super::protocol::{XdsClient, pack_any};
 
@@ -43,12 +44,12 @@ pub(super) fn socket_selector(host_name: &str) -> Struct {
 pub(super) fn socket_matches(host_ips: &BTreeSet<IpAddr>, client: &XdsClient) -> Vec<TransportSocketMatch> {
     let mut matches = Vec::new();
     if !host_ips.is_empty() {
-        let common_tls_context = Some(validation(client, host_ips.iter().map(ip_matcher).collect()));
+        let common_tls_context = Some(common_context(client, host_ips.iter().map(ip_matcher).collect()));
         matches
             .push(socket_match(TLS_IP_KEY, &UpstreamTlsContext { common_tls_context, ..Default::default() }));
     }
     let by_name = UpstreamTlsContext {
-        common_tls_context: Some(validation(client, Vec::new())),
+        common_tls_context: Some(common_context(client, Vec::new())),
         auto_host_sni: true,
         auto_sni_san_validation: true,
     };
@@ -61,11 +62,13 @@ fn ip_matcher(ip: &IpAddr) -> SubjectAltNameMatcher {
     SubjectAltNameMatcher { san_type: SanType::IpAddress.into(), matcher }
 }
 
-fn validation(client: &XdsClient, names: Vec<SubjectAltNameMatcher>) -> CommonTlsContext {
+fn common_context(client: &XdsClient, names: Vec<SubjectAltNameMatcher>) -> CommonTlsContext {
     let filename = client.ca_file.as_deref().unwrap_or(DEFAULT_CA_FILE).to_owned();
     let trusted_ca = Some(DataSource { filename });
     let context = CertificateValidationContext { trusted_ca, match_typed_subject_alt_names: names };
-    CommonTlsContext { validation_context: Some(context) }
+    // As a client, Envoy stops at TLS 1.2 by default, with which it also rejects a P-384 certificate.
+    let parameters = TlsParameters { tls_maximum_protocol_version: TlsProtocol::TlSv13.into() };
+    CommonTlsContext { tls_params: Some(parameters), validation_context: Some(context) }
 }
 
 fn socket_match(key: &str, context: &UpstreamTlsContext) -> TransportSocketMatch {

@@ -17,9 +17,9 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use rs_registry_support::tls::crypto_provider;
 use rs_registry_testkit::test_ca::IssuedCert;
 use rs_registry_testkit::{self, Document, free_addr};
-use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ServerConfig, SupportedProtocolVersion};
 use serde_json::json;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
@@ -53,11 +53,17 @@ impl Backend {
         Self { name, http, grpc, document }
     }
 
-    /// Starts and registers a TLS-only instance that presents the given certificate.
-    pub fn register_with_tls(name: &'static str, host_name: &str, issued: &IssuedCert, addr: SocketAddr) {
+    /// Starts and registers a TLS-only instance that presents the given certificate, and accepts only `version`.
+    pub fn register_with_tls(
+        name: &'static str,
+        host_name: &str,
+        issued: &IssuedCert,
+        version: &'static SupportedProtocolVersion,
+        addr: SocketAddr,
+    ) {
         let listen = free_addr();
         let listener = RUNTIME.block_on(TcpListener::bind(listen)).expect("a free port");
-        RUNTIME.spawn(serve_https(listener, acceptor(issued), name));
+        RUNTIME.spawn(serve_https(listener, acceptor(issued, version), name));
         let secured = document(APP, name, listen)
             .set("hostName", json!(host_name))
             .set("port", json!({"$": listen.port(), "@enabled": "false"}))
@@ -177,12 +183,12 @@ async fn serve_http_connection(stream: impl AsyncRead + AsyncWrite + Unpin, name
     drop(http1::Builder::new().serve_connection(TokioIo::new(stream), service).await);
 }
 
-fn acceptor(issued: &IssuedCert) -> TlsAcceptor {
+fn acceptor(issued: &IssuedCert, version: &'static SupportedProtocolVersion) -> TlsAcceptor {
     let cert = CertificateDer::from_pem_slice(issued.cert.as_bytes()).expect("invalid certificate PEM");
     let key = PrivateKeyDer::from_pem_slice(issued.key.as_bytes()).expect("invalid private key PEM");
     let config = ServerConfig::builder_with_provider(Arc::new(crypto_provider()))
-        .with_safe_default_protocol_versions()
-        .expect("default TLS versions should be supported")
+        .with_protocol_versions(&[version])
+        .expect("the TLS version should be supported")
         .with_no_client_auth()
         .with_single_cert(vec![cert], key);
     TlsAcceptor::from(Arc::new(config.expect("certificate and key should match")))

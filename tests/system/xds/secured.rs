@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 use rs_registry_testkit::test_ca::{CertFiles, TestCa, tls_client_config};
 use rs_registry_testkit::users::{PASSWORD, enable_auth, write_auth_file};
 use rs_registry_testkit::{Cluster, NodeSpec, until};
+use rustls::version::{TLS12, TLS13};
 
 use super::backend::Backend;
 use super::caller::Caller;
@@ -87,12 +88,13 @@ fn envoy_calls_only_tls_instances_with_a_valid_certificate() {
         ("wrong-ca-ip", "127.0.0.1", other_ca.issue("127.0.0.1")),
         ("expired", "a.internal", ca.issue_until("a.internal", SystemTime::now() - Duration::from_secs(60))),
     ] {
-        Backend::register_with_tls(name, host_name, &issued, cluster.addrs()[0]);
+        Backend::register_with_tls(name, host_name, &issued, &TLS13, cluster.addrs()[0]);
     }
+    Backend::register_with_tls("tls-1.2", "a.internal", &ca.issue("a.internal"), &TLS12, cluster.addrs()[0]);
     let ca_file = cluster.scratch("services-ca.pem");
     std::fs::write(&ca_file, ca.pem()).expect("failed to write the CA file");
     for envoy in Caller::envoys_with_upstream_ca(&cluster, &ca_file) {
-        assert_eq!(called_backends(&envoy), ["ip", "name", "wildcard"], "{}", envoy.name);
+        assert_eq!(called_backends(&envoy), ["ip", "name", "tls-1.2", "wildcard"], "{}", envoy.name);
     }
     let with_public_cas = Caller::envoy(&cluster, "Envoy", false);
     assert_eq!(called_backends(&with_public_cas), [""; 0]);
