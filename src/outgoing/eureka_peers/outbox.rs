@@ -57,6 +57,12 @@ impl PendingActions {
         }
     }
 
+    /// Whether a rejection by the peer loses an action. A status change is retried every second instead, along with
+    /// any renewal that has arrived since.
+    pub(crate) fn is_dropped_on_rejection(self) -> bool {
+        self.cancelled || self.registered || self.status.is_none()
+    }
+
     /// Whether the actions change what the peer's clients see, as opposed to only renewing the lease.
     fn is_change(self) -> bool {
         self.cancelled || self.status.is_some() || self.registered

@@ -535,8 +535,7 @@ impl<'s> PeerSender<'s> {
         match &entries[..] {
             [] => {}
             [one] => {
-                // A status change is retried every second, which would flood the log.
-                if one.pending.status.is_none() {
+                if one.pending.is_dropped_on_rejection() {
                     tracing::warn!(
                         peer = %self.peer.name, instance = %one.key, reason,
                         "Eureka peer rejected a change; dropping it"

@@ -172,3 +172,22 @@ fn postponed_change_holds_back_progress_but_not_other_changes() {
     outbox.retry_postponed();
     assert_eq!(keys(&outbox.take(BATCH_SIZE)), ["late"]);
 }
+
+#[test]
+fn rejection_drops_every_change_except_a_status_change() {
+    use ClientAction::{Cancelled, Registered, Renewed, StatusRemoved, StatusSet};
+    for (actions, is_dropped) in [
+        (&[StatusSet][..], false),
+        (&[StatusRemoved, Renewed], false),
+        (&[Renewed], true),
+        (&[Registered], true),
+        (&[Registered, StatusSet], true),
+        (&[Cancelled, StatusRemoved], true),
+    ] {
+        let mut outbox = outbox();
+        for action in actions {
+            outbox.record(&key("a"), *action, 101);
+        }
+        assert_eq!(outbox.take(1)[0].pending.is_dropped_on_rejection(), is_dropped, "{actions:?}");
+    }
+}
