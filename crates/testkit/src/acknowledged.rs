@@ -9,6 +9,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use percent_encoding::percent_decode_str;
+use rs_registry_core::registry::LaneName;
 use serde_json::Value;
 
 use crate::http::Request;
@@ -37,7 +38,7 @@ impl AcknowledgedWrite {
     /// Returns `None` if the request is a read or a renewal.
     fn new(request: &Request, sent_at: SystemTime) -> Option<Self> {
         let path = request.path().split('?').next()?;
-        let (_, resource) = path.strip_prefix("/eureka")?.split_once("/apps/")?;
+        let (options, resource) = path.strip_prefix("/eureka")?.split_once("/apps/")?;
         let segments: Vec<&str> = resource.split('/').collect();
         let (app, id, kinds) = match (request.method(), segments.as_slice()) {
             ("POST", [app]) => (app, registered_id(request), REGISTRATION_EVENTS),
@@ -47,9 +48,14 @@ impl AcknowledgedWrite {
             _ => return None,
         };
 
+        let mut app = decode(app);
+        if let Some(lane) = options.split('/').find_map(|option| option.strip_prefix("lane-")) {
+            app = LaneName::parse(lane).ok()?.qualify_app(&app);
+        }
+
         let since = epoch_ms(sent_at - CLOCK_TOLERANCE);
         let until = epoch_ms(SystemTime::now() + CLOCK_TOLERANCE);
-        let mut query = format!("app={}&since={since}&until={until}", encode(&decode(app)));
+        let mut query = format!("app={}&since={since}&until={until}", encode(&app));
         let mut description = format!("{} {}", request.method(), request.path());
         if let Some(id) = id {
             query.push_str(&format!("&id={}", encode(&id)));
