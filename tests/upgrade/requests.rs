@@ -30,8 +30,6 @@ const HEADERS: [(&str, &str); 7] = [
 ];
 /// Of the other headers, only the names are compared.
 const COMPARED_HEADERS: [&str; 5] = ["allow", "location", "content-type", "www-authenticate", "retry-after"];
-/// The latest release does not send this with Prometheus targets.
-const ADDED_HEADER: &str = "cache-control";
 
 #[test]
 #[ignore = "needs a released binary; run tests/upgrade/run.sh"]
@@ -55,17 +53,27 @@ fn random_requests_get_the_same_responses() {
         let addrs = clusters.each_ref().map(|cluster| cluster.addrs()[0]);
         let mut statuses = BTreeSet::new();
         for index in 0..REQUESTS_PER_BASE_PATH {
+            let route = *paths.choose(&mut rng).unwrap();
             let request = match index % 50 {
                 0 => document("A", "i").register().with(&basic("writer", PASSWORD)),
-                _ => random_request(&mut rng, base, &paths),
+                _ => random_request(&mut rng, base, route),
             };
             // A backup's permit is released only after its response, so the next one may get a 503.
             let [released, current] = addrs.map(|addr| request.expect_available(addr));
             let sent = String::from_utf8_lossy(&request.bytes(addrs[1])).into_owned();
-            let expected = summary(&released);
+            let context = format!("seed {seed}, base path {base:?}:\n{sent}");
             let mut actual = summary(&current);
-            actual.1.retain(|name, _| name != ADDED_HEADER || expected.1.contains_key(name));
-            assert_eq!(actual, expected, "seed {seed}, base path {base:?}:\n{sent}");
+            // The latest release does not send this header with Prometheus targets. A mutation can turn
+            // /actuator/prometheus into their path.
+            if route.ends_with("/prometheus") && released.header("cache-control").is_none() {
+                actual.1.remove("cache-control");
+            }
+            assert_eq!(actual, summary(&released), "{context}");
+            if is_rejection(&released) {
+                let (old_text, new_text) = (released.text(), current.text());
+                let (old_names, new_names) = (split_valid_names(&old_text).1, split_valid_names(&new_text).1);
+                assert!(old_names.is_subset(&new_names), "{old_text} became {new_text}; {context}");
+            }
             statuses.insert(current.status);
         }
         assert!(statuses.is_superset(&[200, 204, 400, 401, 403, 404, 405, 406, 415].into()), "{statuses:?}");
@@ -89,26 +97,30 @@ fn summary(response: &Response) -> (u16, BTreeMap<String, &str>, Option<String>)
     let mut headers: BTreeMap<_, _> = headers.collect();
     // Cookies are offered at a limited rate.
     headers.remove("set-cookie");
-    let is_rejection = response.status >= 400 && response.status != 404;
-    let text = is_rejection.then(|| without_valid_names(response.text()));
+    let text = is_rejection(response).then(|| split_valid_names(&response.text()).0.to_owned());
     (response.status, headers, text)
 }
 
-/// The error for an unknown parameter or field ends with the valid names, to which a version may add.
-fn without_valid_names(text: String) -> String {
-    for (error, list_start) in [("unknown parameter", ": use "), ("unknown field", ", expected ")] {
-        if let Some((cause, _)) = text.split_once(list_start)
-            && cause.contains(error)
-        {
-            return cause.to_owned();
-        }
-    }
-    text
+fn is_rejection(response: &Response) -> bool {
+    response.status >= 400 && response.status != 404
 }
 
-fn random_request(rng: &mut StdRng, base: &str, paths: &[&str]) -> Request {
+/// The error for an unknown parameter or field ends with the valid names, to which a version may add.
+/// Returns the text before them, and the names.
+fn split_valid_names(text: &str) -> (&str, BTreeSet<&str>) {
+    for (error, list_start) in [("unknown parameter", ": use "), ("unknown field", ", expected ")] {
+        if let Some((cause, list)) = text.split_once(list_start)
+            && cause.contains(error)
+        {
+            let words = list.split(|character: char| !character.is_alphanumeric() && character != '_');
+            return (cause, words.filter(|word| !["", "or"].contains(word)).collect());
+        }
+    }
+    (text, BTreeSet::new())
+}
+
+fn random_request(rng: &mut StdRng, base: &str, route: &str) -> Request {
     let base = if rng.random() { base } else { "" };
-    let route = paths.choose(rng).unwrap();
     let mut path = mutate(rng, &format!("{base}{route}"));
     if rng.random_bool(0.4) {
         path = format!("{path}?{}", pick(rng, QUERIES));
