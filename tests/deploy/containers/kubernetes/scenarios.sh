@@ -189,7 +189,26 @@ upgrade_with_own_secrets() {
     helm test registry --logs
     assert_fails "generates no Secrets" follow "Change the passwords" 1
     is_absent secret/$name-auto-{ca,users} || fail "Secrets were generated although all are named"
-    under_heartbeats roll_back
+    under_heartbeats undo_impossible_rollback
+}
+
+# Without max_format, the cluster has raised its storage format, so the previous release must not start.
+undo_impossible_rollback() {
+    helm rollback registry
+    eventually has_restarted 3
+    eventually log_mentions 3 "its data uses storage format"
+    eval "$(block kubernetes-operations.md "Undo a failed upgrade" 1 | sed s/REVISION/2/)"
+}
+
+# log_mentions POD TEXT
+log_mentions() {
+    kubectl logs "$name-$1" | grep -F "$2"
+}
+
+upgrade_with_max_format() {
+    local format
+    format=$(curl -fsS --cacert ca.pem --user "admin:$(cat admin.password)" "${pod_urls[0]}/api/cluster" | jq -e .format)
+    eval "$(block kubernetes-operations.md Upgrade 1 | sed "s/--reuse-values/& --set settings.max_format=$format/")"
 }
 
 roll_back() {
@@ -203,7 +222,7 @@ upgrade_from_previous_release() {
     install_release --set commonLabels.team=platform
     before=$(generated_secrets)
     use_chart current
-    under_heartbeats follow Upgrade 1
+    under_heartbeats upgrade_with_max_format
     kubectl exec $name-1 -- /rs-registry -V | grep -xF "$(rs-registry -V)"
     helm test registry
     [ "$(generated_secrets)" = "$before" ] || fail "a generated Secret has changed"
