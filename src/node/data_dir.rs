@@ -214,7 +214,7 @@ pub(crate) fn open_state(
     if let Some(cause) = error.disk_error().filter(is_access_error) {
         return Err(error).with_context(|| format!("{}, then restart this node", fix_hint(&cause)));
     }
-    if matches!(error, StateStoreError::Format(_)) {
+    if matches!(error, StateStoreError::Format(_) | StateStoreError::InUse { .. }) {
         return Err(error.into());
     }
     let aside = dir.with_extension("damaged");
@@ -348,6 +348,16 @@ pub(crate) async fn remove_logged_address_changes(node: Arc<NodeContext>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn state_that_is_in_use_is_not_moved_aside() {
+        let dir = tempfile::tempdir().expect("create temp dir");
+        let state = dir.path().join("state");
+        let _in_use = StateStore::open(&state, StorageFormatRange::SUPPORTED).expect("a new store");
+        let error = open_state(&state, StorageFormatRange::SUPPORTED).expect_err("the store is in use");
+        assert!(error.to_string().contains("is in use by another process"), "{error}");
+        assert!(!dir.path().join("state.damaged").exists());
+    }
 
     #[test]
     fn address_changes_round_trip() {

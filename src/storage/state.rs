@@ -4,11 +4,13 @@
 //! more of the log. sled's `flush` only initiates writeback (`sync_file_range`); [`StateStore::sync`] makes
 //! the data durable.
 
-use std::fs::File;
+use std::fs::{File, TryLockError};
 use std::io;
 use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::thread;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use prost::Message;
@@ -33,11 +35,19 @@ const CACHE_BYTES: u64 = 1 << 20;
 const BLOCKS_PER_BATCH: usize = 32;
 /// A new image is written once the changes since the last one exceed both this and half the image size.
 const MIN_COMPACTION_BYTES: u64 = 1 << 20;
+/// The file that sled stores its pages in, and locks.
+const DB_FILE: &str = "db";
+const UNLOCK_TIMEOUT: Duration = Duration::from_secs(10);
+const UNLOCK_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 #[derive(Debug, thiserror::Error)]
 pub enum StateStoreError {
     #[error("the stored state in {dir} cannot be used: {source}")]
     Sled { dir: PathBuf, source: sled::Error },
+    #[error(
+        "the stored state in {dir} is in use by another process; stop that process or use another data_dir"
+    )]
+    InUse { dir: PathBuf },
     #[error("the stored state in {dir} cannot be synced: {source}")]
     Sync { dir: PathBuf, source: io::Error },
     #[error("cannot spawn a thread to write the stored state: {0}; raise this user's thread limit")]
@@ -110,9 +120,10 @@ pub struct StateStore {
 }
 
 impl StateStore {
-    /// Opens the store, failing if its format is not in `formats`. The contents are not validated until
-    /// [`StateStore::load`].
+    /// Opens the store, failing if it stays in use or its format is not in `formats`. The contents are not
+    /// validated until [`StateStore::load`].
     pub fn open(dir: &Path, formats: StorageFormatRange) -> Result<Self, StateStoreError> {
+        wait_until_unlocked(dir)?;
         let config = sled::Config::new().path(dir).cache_capacity(CACHE_BYTES).flush_every_ms(None);
         let opened = catch_panic(dir, || config.open())?;
         let db = opened.map_err(|source| StateStoreError::Sled { dir: dir.to_owned(), source })?;
@@ -269,7 +280,7 @@ impl StateStore {
     /// Syncs all previous writes so that they survive power loss.
     pub fn sync(&self) -> Result<(), StateStoreError> {
         self.db.flush().map_err(|error| self.sled_error(error))?;
-        let synced = File::open(self.dir.join("db")).and_then(|file| file.sync_data());
+        let synced = File::open(self.dir.join(DB_FILE)).and_then(|file| file.sync_data());
         synced.map_err(|source| StateStoreError::Sync { dir: self.dir.clone(), source })
     }
 
@@ -287,6 +298,24 @@ impl StateStore {
     fn sled_error(&self, source: sled::Error) -> StateStoreError {
         StateStoreError::Sled { dir: self.dir.clone(), source }
     }
+}
+
+/// sled's threads can hold its lock after a store is dropped, and its error for a held lock has no type that would
+/// distinguish it from corruption. Any other failure is left for sled to report, which takes the same lock next.
+fn wait_until_unlocked(dir: &Path) -> Result<(), StateStoreError> {
+    let Ok(file) = File::open(dir.join(DB_FILE)) else {
+        return Ok(());
+    };
+    let deadline = Instant::now() + UNLOCK_TIMEOUT;
+    while matches!(file.try_lock(), Err(TryLockError::WouldBlock)) {
+        if Instant::now() >= deadline {
+            return Err(StateStoreError::InUse { dir: dir.to_owned() });
+        }
+        thread::sleep(UNLOCK_POLL_INTERVAL);
+    }
+    // Closing the file would not release the lock while a forked child has a copy of the descriptor.
+    let _ = file.unlock();
+    Ok(())
 }
 
 /// Converts a panic into an error, because sled panics on some kinds of corruption. The panic message still

@@ -1,7 +1,8 @@
 //! Tests that stored data is either read back intact or rejected.
 
 use std::path::Path;
-use std::{fs, io};
+use std::time::Duration;
+use std::{fs, io, thread};
 
 use proptest::prelude::*;
 use rs_registry_core::cluster::StorageFormatRange;
@@ -128,15 +129,29 @@ fn files_in_a_newer_format_are_rejected_and_preserved() {
         .to_string();
     assert!(error.contains("the newest that this version supports"), "{error}");
     assert_eq!(names(&snapshots), ["current"]);
-    assert!(matches!(
-        StateStore::open(&state, StorageFormatRange::SUPPORTED),
-        Err(StateStoreError::Format(_))
-    ));
+    let error = StateStore::open(&state, StorageFormatRange::SUPPORTED).unwrap_err();
+    assert!(matches!(error, StateStoreError::Format(_)), "{error}");
 
     let read = SnapshotDir::open(&snapshots, newer).unwrap().current().unwrap().unwrap().read().unwrap();
     assert_eq!(Registry::from_snapshot(read.1).unwrap().format(), newer.newest());
     let stored = StateStore::open(&state, newer).unwrap().load().unwrap().unwrap();
     assert_eq!(stored.1, registry.snapshot());
+}
+
+#[test]
+fn opening_waits_for_a_store_that_is_still_closing() {
+    let dir = tempfile::tempdir().unwrap();
+    let registry = small_registry();
+    let closing = StateStore::open(dir.path(), StorageFormatRange::SUPPORTED).unwrap();
+    closing.replace(&encode_header(&registry), &registry.snapshot()).unwrap();
+    let closer = thread::spawn(move || {
+        thread::sleep(Duration::from_millis(300));
+        drop(closing);
+    });
+
+    let reopened = StateStore::open(dir.path(), StorageFormatRange::SUPPORTED).unwrap();
+    assert_eq!(reopened.load().unwrap().unwrap().1, registry.snapshot());
+    closer.join().unwrap();
 }
 
 #[test]

@@ -165,10 +165,7 @@ fn comparison_status(addr: std::net::SocketAddr) -> (u64, usize) {
 
 /// Replaces the stored state of a stopped node with a valid one that does not match the log.
 fn inject_divergence(data_dir: &std::path::Path) {
-    let store = until("the state store opens", || {
-        StateStore::open(&data_dir.join("state"), StorageFormatRange::SUPPORTED)
-            .map_err(|error| error.to_string())
-    });
+    let store = StateStore::open(&data_dir.join("state"), StorageFormatRange::SUPPORTED).expect("open state");
     let (mut header, snapshot) = store.load().expect("load state").expect("state exists");
     let mut registry = Registry::from_snapshot(snapshot).expect("valid snapshot");
     let key = InstanceKey::new(

@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{HeaderMap, Request};
@@ -211,8 +211,9 @@ impl SimHost {
                 self.config.expiry_policy(),
                 self.config.self_preservation_settings(),
             ));
+            let state_dir = self.dir.path().join(format!("{}{}", disk::STATE_DIR_PREFIX, self.lost_states));
             let store =
-                open_state(&self.dir.path().join(format!("{}{}", disk::STATE_DIR_PREFIX, self.lost_states)));
+                StateStore::open(&state_dir, StorageFormatRange::SUPPORTED).expect("open the state store");
             let stored = store.load().expect("load the persisted state");
             let snapshots =
                 SnapshotDir::open(&self.dir.path().join("snapshot"), StorageFormatRange::SUPPORTED)
@@ -651,17 +652,4 @@ fn config(id: NodeId, nodes: &[NodeId], dir: &Path, settings: &[(&str, String)])
         node_settings.into_iter().chain(settings.iter().map(|(key, value)| (*key, value.as_str()))),
     );
     Config::load(&flags, None, []).expect("a valid configuration")
-}
-
-/// Opens the state store, retrying because sled releases its files only shortly after it is dropped.
-fn open_state(dir: &Path) -> StateStore {
-    const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
-    let start = Instant::now();
-    loop {
-        match StateStore::open(dir, StorageFormatRange::SUPPORTED) {
-            Ok(store) => return store,
-            Err(error) => assert!(start.elapsed() < OPEN_TIMEOUT, "cannot open the state store: {error}"),
-        }
-        std::thread::sleep(Duration::from_millis(5));
-    }
 }

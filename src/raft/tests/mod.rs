@@ -37,18 +37,8 @@ impl StateObserver for NoopObserver {
     fn replaced(&self, _: &Registry) {}
 }
 
-/// Opens the store, retrying because sled's threads may hold its lock briefly after it is dropped.
 fn store(dir: &Path) -> StateStore {
-    const ATTEMPTS: usize = 10_000;
-    let delay = std::time::Duration::from_millis(1);
-    for _ in 1..ATTEMPTS {
-        match StateStore::open(&dir.join("state"), StorageFormatRange::SUPPORTED) {
-            Ok(store) => return store,
-            Err(error) if error.to_string().contains("could not acquire lock") => std::thread::sleep(delay),
-            Err(error) => panic!("{error}"),
-        }
-    }
-    panic!("{} is still open", dir.display());
+    StateStore::open(&dir.join("state"), StorageFormatRange::SUPPORTED).unwrap()
 }
 
 fn machine(dir: &Path) -> StateMachine {
