@@ -208,7 +208,7 @@ fn commands_report_quorum_loss_and_remedy() {
         let args = [args, &["--urls", &url]].concat();
         let error = run_err(&args);
         assert!(error.contains("no quorum: node") && error.contains(&remedy), "{error}");
-        assert!(!error.contains("503"), "{error}");
+        assert!(!contains_word(&error, "503"), "{error}");
     }
 
     let status = run_ok(&["cluster", "status", "--urls", &urls(&cluster)]);
@@ -231,6 +231,11 @@ fn commands_report_quorum_loss_and_remedy() {
             Ok(())
         }
     });
+}
+
+/// Finds an HTTP status in a message, where a random port such as 26503 can have the same digits.
+pub(crate) fn contains_word(text: &str, expected: &str) -> bool {
+    text.split(|character: char| !character.is_alphanumeric()).any(|word| word == expected)
 }
 
 fn urls(cluster: &Cluster) -> String {

@@ -8,6 +8,8 @@ use std::time::Duration;
 use rs_registry_testkit::{Cluster, Document, MetricSamples, Request, free_addr, run_ok, until};
 use serde_json::{Value, json};
 
+use crate::commands::contains_word;
+
 /// URL of an unreachable Eureka server.
 const UNREACHABLE_URL: &str = "http://127.0.0.1:1/eureka";
 
@@ -165,6 +167,6 @@ fn late_deregistration_is_dropped_if_the_peer_fails_only_its_read() {
         let state = peers(addr).remove(0);
         if state["queue"] == 0 && state["reachable"] == true { Ok(state) } else { Err(state.to_string()) }
     });
-    assert!(state["last_error"].as_str().is_some_and(|error| error.contains("401")), "{state}");
+    assert!(state["last_error"].as_str().is_some_and(|error| contains_word(error, "401")), "{state}");
     assert!(bodies.try_iter().all(|body| !body.contains("Cancel")));
 }

@@ -6,6 +6,8 @@ use std::process::{Command, Output};
 use rs_registry_testkit::users::{PASSWORD, start_node_with_auth};
 use rs_registry_testkit::{Document, SERVER, TestDir};
 
+use crate::commands::contains_word;
+
 /// A quick invocation of each subcommand that connects to a node.
 const COMMANDS: [&str; 7] = [
     "get",
@@ -51,7 +53,10 @@ fn every_command_accepts_password_and_token_credentials() {
         let assert_authenticated = |output: Output| {
             let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
             assert!(output.status.success() || is_import, "{command}: {stderr}");
-            assert!(!stderr.contains("401") && !stderr.contains("--token-file"), "{command}: {stderr}");
+            assert!(
+                !contains_word(&stderr, "401") && !stderr.contains("--token-file"),
+                "{command}: {stderr}"
+            );
         };
         let register = || Document::new("DEMO", "demo-1").register().with(&spec.credentials).expect(addr);
         register();
