@@ -60,9 +60,12 @@ fn client_gets_the_correct_response_after_failover() {
                     .send(&document.renew().bytes(follower_addr))
                     .expect("the kernel buffers the request");
             }
-            for connection in &mut connections {
-                connection.receive("PUT").expect_err("a paused node must not respond");
-            }
+            // Concurrently, or the pause would exceed 5 s and the follower would reject reads as stale.
+            thread::scope(|scope| {
+                for connection in &mut connections {
+                    scope.spawn(|| connection.receive("PUT").expect_err("a paused node must not respond"));
+                }
+            });
             assert_status(200, renewed.iter().map(Document::renew), leader_addr);
             cancel(cancelled, leader_addr);
             assert_status(404, cancelled.iter().map(Document::renew), leader_addr);
