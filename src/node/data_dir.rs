@@ -214,7 +214,10 @@ pub(crate) fn open_state(
     if let Some(cause) = error.disk_error().filter(is_access_error) {
         return Err(error).with_context(|| format!("{}, then restart this node", fix_hint(&cause)));
     }
-    if matches!(error, StateStoreError::Format(_) | StateStoreError::InUse { .. }) {
+    if matches!(
+        error,
+        StateStoreError::Format(_) | StateStoreError::InUse { .. } | StateStoreError::Lock { .. }
+    ) {
         return Err(error.into());
     }
     let aside = dir.with_extension("damaged");

@@ -48,6 +48,10 @@ pub enum StateStoreError {
         "the stored state in {dir} is in use by another process; stop that process or use another data_dir"
     )]
     InUse { dir: PathBuf },
+    #[error(
+        "the stored state in {dir} cannot be locked: {cause}; use a file system that supports file locks"
+    )]
+    Lock { dir: PathBuf, cause: io::Error },
     #[error("the stored state in {dir} cannot be synced: {source}")]
     Sync { dir: PathBuf, source: io::Error },
     #[error("cannot spawn a thread to write the stored state: {0}; raise this user's thread limit")]
@@ -300,22 +304,24 @@ impl StateStore {
     }
 }
 
-/// sled's threads can hold its lock after a store is dropped, and its error for a held lock has no type that would
-/// distinguish it from corruption. Any other failure is left for sled to report, which takes the same lock next.
+/// sled's threads can hold its lock after a store is dropped, and its lock errors have no type that would
+/// distinguish them from corruption.
 fn wait_until_unlocked(dir: &Path) -> Result<(), StateStoreError> {
-    let Ok(file) = File::open(dir.join(DB_FILE)) else {
+    // sled opens the file in the same mode next: it creates a missing one, and reports any other failure.
+    let Ok(file) = File::options().read(true).write(true).open(dir.join(DB_FILE)) else {
         return Ok(());
     };
+    let lock_error = |cause| StateStoreError::Lock { dir: dir.to_owned(), cause };
     let deadline = Instant::now() + UNLOCK_TIMEOUT;
-    while matches!(file.try_lock(), Err(TryLockError::WouldBlock)) {
-        if Instant::now() >= deadline {
-            return Err(StateStoreError::InUse { dir: dir.to_owned() });
+    loop {
+        match file.try_lock() {
+            // Closing the file would not release the lock while a forked child has a copy of the descriptor.
+            Ok(()) => return file.unlock().map_err(lock_error),
+            Err(TryLockError::Error(cause)) => return Err(lock_error(cause)),
+            Err(TryLockError::WouldBlock) if Instant::now() < deadline => thread::sleep(UNLOCK_POLL_INTERVAL),
+            Err(TryLockError::WouldBlock) => return Err(StateStoreError::InUse { dir: dir.to_owned() }),
         }
-        thread::sleep(UNLOCK_POLL_INTERVAL);
     }
-    // Closing the file would not release the lock while a forked child has a copy of the descriptor.
-    let _ = file.unlock();
-    Ok(())
 }
 
 /// Converts a panic into an error, because sled panics on some kinds of corruption. The panic message still
