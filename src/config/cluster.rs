@@ -57,7 +57,7 @@ impl Config {
         if self.highest_format() < oldest {
             let problem = format!(
                 "this version writes only format {oldest} or later; remove max_format on every node, and restart any that \
-                 still run 0.10.0 before you upgrade"
+                 still run 0.11.0 before you upgrade"
             );
             return Err(ConfigViolation { key: "max_format", problem });
         }

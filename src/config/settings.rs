@@ -244,7 +244,7 @@ pub struct Config {
     #[arg(long, help_heading = RAFT, value_name = "MS", default_value_t = 300)]
     pub election_timeout_max_ms: u64,
 
-    /// Highest storage format the cluster may write, at least 9 [default: the newest that all members support]
+    /// Highest storage format the cluster may write, at least 10 [default: the newest that all members support]
     ///
     /// Set this to allow rolling back to a version that does not support newer formats. A cluster's format is
     /// never downgraded.

@@ -103,8 +103,8 @@ fn highest_format_is_capped_by_max_format_and_binary() {
         config.highest_format().number()
     };
     let next = StorageFormatRange::SUPPORTED.with_next_format().newest().number();
-    assert_eq!([None, Some(9), Some(99)].map(highest), [next, 9, next]);
-    assert_eq!(violation(|c| c.max_format = Some(8)).0, "max_format");
+    assert_eq!([None, Some(10), Some(99)].map(highest), [next, 10, next]);
+    assert_eq!(violation(|c| c.max_format = Some(9)).0, "max_format");
 }
 
 #[test]

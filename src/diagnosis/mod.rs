@@ -105,7 +105,7 @@ impl Consensus {
         self.machine().import_gate().awaits_import().then(|| reason.to_owned())
     }
 
-    /// Lasts for one commit, unless the leader runs 0.10.0 and waits for an older member.
+    /// Lasts for one commit, unless the leader runs the previous release and waits for an older member.
     fn format_upgrade_pending(&self) -> Option<String> {
         let required = StorageFormat::OLDEST_WRITTEN;
         (self.machine().format() < required).then(|| {

@@ -1,6 +1,5 @@
 //! Commits changes that take instances out of service, unless an application cannot spare them.
 
-use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{CommandOutcome, InstanceKey, Shortfall};
 
@@ -57,21 +56,12 @@ impl DrainContext {
         if guarded.is_empty() {
             return Ok(self.commit(requester, &commands).await?);
         }
-        let machine = &self.node.state_machine;
-        let shortfalls = || machine.with_registry(|registry| registry.shortfalls(guarded));
-        // During an upgrade, the log cannot decide yet.
-        if machine.with_registry(|registry| registry.format()) < StorageFormat::MINIMUM_GUARD {
-            let shortfalls = shortfalls();
-            if !shortfalls.is_empty() {
-                return Err(TakeOutError::BelowMinimum(BelowMinimum(shortfalls)));
-            }
-            return Ok(self.commit(requester, &commands).await?);
-        }
         commands
             .insert(0, Command::RequireMinimum { keys: guarded.to_vec(), guarded: commands.len() as u32 });
         let mut written = self.commit(requester, &commands).await?;
         if written.outcomes.first() != Some(&CommandOutcome::Done) {
-            return Err(TakeOutError::BelowMinimum(BelowMinimum(shortfalls())));
+            let shortfalls = self.node.state_machine.with_registry(|registry| registry.shortfalls(guarded));
+            return Err(TakeOutError::BelowMinimum(BelowMinimum(shortfalls)));
         }
         written.outcomes.remove(0);
         Ok(written)

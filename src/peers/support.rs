@@ -5,7 +5,7 @@ use rs_registry_core::cluster::StorageFormat;
 use super::{NodeId, PeerDescription};
 
 /// The major and minor version of the previous release.
-const OLDEST_VERSION: (u64, u64) = (0, 10);
+const OLDEST_VERSION: (u64, u64) = (0, 11);
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnsupportedPeer {
@@ -52,14 +52,14 @@ mod tests {
     #[test]
     fn supports_the_previous_release_and_later_ones() {
         let format = StorageFormat::OLDEST_WRITTEN;
-        for version in ["0.10.0", "0.10.3", env!("CARGO_PKG_VERSION"), "0.100.0", "1.0.0-rc.1"] {
+        for version in ["0.11.0", "0.11.3", env!("CARGO_PKG_VERSION"), "0.100.0", "1.0.0-rc.1"] {
             assert_eq!(check(2, version, format), Ok(()), "{version}");
         }
-        for version in ["0.9.0", "0.1.0", "0.9.10", ""] {
+        for version in ["0.10.0", "0.1.0", "0.9.11", ""] {
             let error = check(2, version, format).unwrap_err().to_string();
-            assert!(error.starts_with("node 2 runs") && error.contains("to 0.10.0 first"), "{error}");
+            assert!(error.starts_with("node 2 runs") && error.contains("to 0.11.0 first"), "{error}");
         }
-        let pinned = check(2, "0.10.0", StorageFormat::from_stored(8)).unwrap_err().to_string();
-        assert!(pinned.starts_with("node 2 has max_format = 8"), "{pinned}");
+        let pinned = check(2, "0.11.0", StorageFormat::from_stored(9)).unwrap_err().to_string();
+        assert!(pinned.starts_with("node 2 has max_format = 9"), "{pinned}");
     }
 }

@@ -2,9 +2,11 @@
 
 use std::process::Command;
 
+use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_testkit::{Cluster, RELEASED};
+use serde_json::json;
 
-use super::versions::document;
+use super::versions::{RELEASED_FORMAT, document, pinned_format};
 
 /// Returns whether the command succeeded, and its output.
 fn run_released(cluster: &Cluster, arguments: &str) -> (bool, String) {
@@ -21,7 +23,8 @@ fn released_cli_works_with_current_nodes() {
     let mut cluster = Cluster::start(3);
     let addr = cluster.addrs()[0];
     for id in ["o-1", "o-2", "o-3"] {
-        assert_eq!(document("ORDERS", id).register().expect(addr).status, 204);
+        let document = document("ORDERS", id).set("metadata", json!({"version": "1.4"}));
+        assert_eq!(document.register().expect(addr).status, 204);
     }
     let successor = cluster.follower() + 1;
     for (arguments, expected) in [
@@ -33,6 +36,7 @@ fn released_cli_works_with_current_nodes() {
         ("describe ORDERS o-1", "o-1"),
         ("put-status ORDERS o-1 out-of-service --for 1h", "OUT_OF_SERVICE"),
         ("get overrides", "o-1"),
+        ("put-status ORDERS --match version=1.4 remove", "removed the status override"),
         ("get alerts", "ORDERS"),
         ("alert silence ORDERS --for 1h --reason upgrade", "ORDERS"),
         ("get changes", "ORDERS"),
@@ -50,10 +54,10 @@ fn released_cli_works_with_current_nodes() {
 #[test]
 #[ignore = "needs the released binary: tests/upgrade/run.sh"]
 fn released_cli_takes_backups_until_the_format_is_raised() {
-    for (flags, succeeds, expected) in [
-        (&["--max-format=9"][..], true, "2 instances"),
-        (&[], false, "upgrade to the version that the cluster runs"),
-    ] {
+    let is_format_unchanged = StorageFormatRange::SUPPORTED.newest().number() == RELEASED_FORMAT;
+    let pinned_format = pinned_format();
+    for (flags, succeeds) in [(&[pinned_format.as_str()][..], true), (&[], is_format_unchanged)] {
+        let expected = if succeeds { "2 instances" } else { "upgrade to the version that the cluster runs" };
         let cluster = Cluster::start_with(3, flags);
         for id in ["o-1", "o-2"] {
             assert_eq!(document("ORDERS", id).register().expect(cluster.addrs()[0]).status, 204);

@@ -105,12 +105,9 @@ fn upgraded_node_reports_only_real_configuration_drift() {
     let mut cluster = Cluster::start_prepared(5, |specs| {
         specs.iter_mut().for_each(|spec| spec.binary = NodeBinary::Released);
     });
-    // The previous defaults, which differ from today's.
-    let unchanged = ["--provisional-changes=false", "--bootstrap-requires-all=false"].map(str::to_owned);
-    cluster.nodes[1].spec.extra_flags.extend(unchanged.clone());
     cluster.nodes[1].restart_with(NodeBinary::Current);
     // The real difference shows when the comparison has run.
-    cluster.nodes[2].spec.extra_flags.push(unchanged[1].clone());
+    cluster.nodes[2].spec.extra_flags.push("--provisional-changes=false".to_owned());
     cluster.nodes[2].restart_with(NodeBinary::Current);
     let drift = until("node 3 reports drift", || {
         let metrics = Request::get("/metrics").expect(cluster.nodes[2].spec.http).text();
@@ -125,7 +122,7 @@ fn upgraded_node_reports_only_real_configuration_drift() {
 #[test]
 #[ignore = "needs a released binary: tests/upgrade/run.sh"]
 fn node_does_not_start_beside_a_member_that_pins_an_old_format() {
-    let mut cluster = start_released(&["--max-format=8"]);
+    let mut cluster = start_released(&["--max-format=9"]);
     let upgraded = cluster.follower();
     let node = &mut cluster.nodes[upgraded];
     assert!(node.terminate().success());
@@ -133,7 +130,7 @@ fn node_does_not_start_beside_a_member_that_pins_an_old_format() {
     node.spec.binary = NodeBinary::Current;
     node.start();
     let status = until("the node exits", || node.exited().ok_or_else(|| "still running".to_owned()));
-    assert!(!status.success() && node.log().contains("has max_format = 8"), "{}", node.log());
+    assert!(!status.success() && node.log().contains("has max_format = 9"), "{}", node.log());
 
     // Follow the message.
     node.kill();

@@ -14,7 +14,7 @@ fn data_of_every_release_opens_whole() {
     let entries = fs::read_dir(recordings_dir()).unwrap().flatten().filter(|entry| entry.path().is_dir());
     let mut releases: Vec<String> = entries.map(|entry| entry.file_name().into_string().unwrap()).collect();
     releases.sort();
-    assert!(releases.iter().any(|release| release == "0.10.0"), "{releases:?}");
+    assert!(releases.iter().any(|release| release == "0.11.0"), "{releases:?}");
     for release in releases {
         println!("opening the data of {release}");
         let (mut cluster, expected) = load(&release);

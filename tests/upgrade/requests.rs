@@ -12,7 +12,7 @@ const REQUESTS_PER_BASE_PATH: usize = 4000;
 /// Each line starts with a path.
 const ROUTES: &str = include_str!("../../src/http/routing/expected_routes.txt");
 /// The routes that the latest release lacks. Empty this after a release.
-const UNRELEASED_ROUTES: &[&str] = &["/api/statuses"];
+const UNRELEASED_ROUTES: &[&str] = &[];
 
 const METHODS: &str = "GET GET GET GET PUT PUT POST POST DELETE HEAD OPTIONS PATCH TRACE PURGE";
 const SEGMENTS: &str = "eureka v1 v2 apps delta status api A i . .. ; ;x % %2F %25 %2541 %00 %ff %C5%BC + * \
@@ -62,13 +62,7 @@ fn random_requests_get_the_same_responses() {
             let [released, current] = addrs.map(|addr| request.expect_available(addr));
             let sent = String::from_utf8_lossy(&request.bytes(addrs[1])).into_owned();
             let context = format!("seed {seed}, base path {base:?}:\n{sent}");
-            let mut actual = summary(&current);
-            // The latest release does not send this header with Prometheus targets. A mutation can turn
-            // /actuator/prometheus into their path.
-            if route.ends_with("/prometheus") && released.header("cache-control").is_none() {
-                actual.1.remove("cache-control");
-            }
-            assert_eq!(actual, summary(&released), "{context}");
+            assert_eq!(summary(&current), summary(&released), "{context}");
             if is_rejection(&released) {
                 let (old_text, new_text) = (released.text(), current.text());
                 let (old_names, new_names) = (split_valid_names(&old_text).1, split_valid_names(&new_text).1);

@@ -2,19 +2,16 @@
 
 use rs_registry_testkit::{Cluster, Document, NodeBinary, Request, night};
 
-use super::versions::{SHORT_LOG, assert_upgraded, run_workload, start_released, visible_state};
-
-/// The flag that keeps the format of a running cluster.
-fn pinned_format(cluster: &Cluster) -> String {
-    format!("--max-format={}", Request::get("/api/cluster").expect(cluster.addrs()[0]).value()["format"])
-}
+use super::versions::{
+    SHORT_LOG, assert_upgraded, pinned_format, run_workload, start_released, visible_state,
+};
 
 #[test]
 #[ignore = "needs the released binary: tests/upgrade/run.sh"]
 fn upgrade_can_be_rolled_back_while_format_is_pinned() {
     let mut cluster = start_released(&SHORT_LOG);
     run_workload(&cluster.addrs(), "BEFORE", 45);
-    let pinned_format = [pinned_format(&cluster)];
+    let pinned_format = [pinned_format()];
     let replace = |cluster: &mut Cluster, binary: NodeBinary, flags: &[String]| {
         for node in &mut cluster.nodes {
             node.kill();
@@ -42,7 +39,7 @@ fn upgrade_can_be_rolled_back_while_format_is_pinned() {
 #[ignore = "needs the released binary: tests/upgrade/run.sh"]
 fn history_survives_a_rollback_and_the_next_upgrade() {
     let mut cluster = start_released(&[]);
-    let pinned_format = [pinned_format(&cluster)];
+    let pinned_format = [pinned_format()];
     let roll = |cluster: &mut Cluster, binary: NodeBinary, flags: &[String]| {
         for node in &mut cluster.nodes {
             node.spec.extra_flags = flags.to_vec();

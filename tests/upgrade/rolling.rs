@@ -5,16 +5,13 @@ use std::time::Duration;
 
 use rs_registry_testkit::{NodeBinary, Operation, OperationLoad, Request, applications, run_ok};
 
-use super::versions::{SHORT_LOG, STABLE_LEADER, assert_upgraded, document, start_released};
+use super::versions::{SHORT_LOG, STABLE_LEADER, assert_upgraded, document, pinned_format, start_released};
 
 /// How long the load runs before, between and after the node restarts.
 const LOAD_DURATION: Duration = Duration::from_secs(1);
 
 /// A write that is merely slow under load must not count as a failure.
 const LONG_WRITE_TIMEOUT: [&str; 2] = ["--write-timeout-ms", "8000"];
-
-/// Keeps a rollback possible.
-const PINNED_FORMAT: &str = "--max-format=9";
 
 /// The node that is upgraded first.
 #[derive(Clone, Copy)]
@@ -36,8 +33,10 @@ fn followers_first_upgrade_fails_no_operations() {
 }
 
 fn upgrade_under_load(first: FirstUpgraded) {
-    let mut cluster =
-        start_released(&[&SHORT_LOG[..], &STABLE_LEADER, &LONG_WRITE_TIMEOUT, &[PINNED_FORMAT]].concat());
+    let pinned_format = pinned_format();
+    let mut cluster = start_released(
+        &[&SHORT_LOG[..], &STABLE_LEADER, &LONG_WRITE_TIMEOUT, &[pinned_format.as_str()]].concat(),
+    );
     let leader = cluster.leader();
     let mut order: Vec<usize> = (0..3).filter(|index| *index != leader).collect();
     match first {
@@ -52,7 +51,7 @@ fn upgrade_under_load(first: FirstUpgraded) {
     {
         for index in &order {
             if is_final {
-                cluster.nodes[*index].spec.extra_flags.retain(|flag| flag != PINNED_FORMAT);
+                cluster.nodes[*index].spec.extra_flags.retain(|flag| *flag != pinned_format);
             }
             cluster.nodes[*index].restart_with(binary);
             run_ok(&["cluster", "wait-healthy", "--urls", &urls.join(",")]);

@@ -6,6 +6,14 @@ use rs_registry_testkit::{Applications, Cluster, Document, Node, NodeBinary, Req
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+/// The newest storage format of the previous release.
+pub const RELEASED_FORMAT: u32 = 10;
+
+/// Keeps a rollback possible.
+pub fn pinned_format() -> String {
+    format!("--max-format={RELEASED_FORMAT}")
+}
+
 /// Flags for frequent snapshots and a short log.
 pub const SHORT_LOG: [&str; 4] = ["--snapshot-entries", "100", "--snapshot-keep-entries", "20"];
 

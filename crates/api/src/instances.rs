@@ -213,7 +213,7 @@ pub struct LeaseDetail {
     /// Omitted unless the lease is held past its expiry, and in watches and webhooks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hold: Option<LeaseHold>,
-    /// Omitted before storage format 9, and in watches and webhooks.
+    /// Omitted until the first heartbeat, and in watches and webhooks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub heartbeat: Option<LastHeartbeat>,
     /// Omitted in watches and webhooks.

@@ -163,7 +163,7 @@ impl StorageFormat {
     pub const MULTIPLE_SILENCES: Self = Self(10);
 
     /// Older formats are only replayed. A leader raises them to this one before it commits any other command.
-    pub const OLDEST_WRITTEN: Self = Self::HEARTBEATS;
+    pub const OLDEST_WRITTEN: Self = Self::PROBE_MARKS;
 
     /// Decodes a stored or received format number. The first format is encoded as 0.
     pub fn from_stored(number: u32) -> Self {

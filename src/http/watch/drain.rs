@@ -73,7 +73,6 @@ async fn authorize_and_start(
     timeouts: DrainTimeouts,
     parameters: &QueryParameters<'_>,
 ) -> Result<Drain, HttpError> {
-    // These are in the query, which older nodes ignore. They reject an unknown field in the body.
     let policy = DrainPolicy {
         keeps_minimum: parameters.flag("keep_minimum")?,
         has_known_callers: parameters.flag("known_callers")?,
@@ -113,13 +112,11 @@ pub(crate) async fn drain(
     query: Query,
     Json(drain_request): Json<DrainRequest>,
 ) -> Result<HttpResponse, ApiError> {
-    // The CLI of 0.10.0 sends it in the query.
-    let peer_wait = query.parameters().first("peer_wait");
     let keys = instance_keys(&drain_request.instances)?;
     let timeouts = timeouts(
         drain_request.settle.as_deref(),
         drain_request.timeout.as_deref(),
-        drain_request.peer_wait.as_deref().or(peer_wait.as_deref()),
+        drain_request.peer_wait.as_deref(),
     )?;
     let requester = requester.with_reason(reason(drain_request.reason.as_deref())?);
     Ok(stream_progress(authorize_and_start(&state, &requester, keys, timeouts, &query.parameters()).await?))

@@ -7,7 +7,7 @@
 //!
 //! Some proxies keep cookies, and add them to other clients' requests. So the ID also says who the cookie is for, and
 //! which response set it. From the highest bits: 8 for the node, 8 for that node's serial number, 16 for the client's
-//! [`CookieOwner`], and 32 that are random. Older nodes treat all of that as the ID.
+//! [`CookieOwner`], and 32 that are random.
 //!
 //! Monotonic reads across nodes. A client that has read a newer version from another node waits briefly for
 //! this node to apply it. If this node is still catching up after that, a 503 makes the client fail over.

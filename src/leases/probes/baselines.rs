@@ -27,13 +27,11 @@ impl Prober {
 
     async fn refresh_targets(&self) {
         let is_caught_up = self.consensus.caught_up();
-        let has_marks = self.has_marks();
         let status = self.consensus.status();
         let is_cluster_local = lock(&self.sources).is_cluster_local(&status);
         let view = self.machine.view();
         let stored = {
             let mut targets = lock(&self.targets);
-            targets.holds_leases = has_marks;
             targets.set_cluster_local(is_cluster_local);
             targets.remove_missing_applications(&view);
             targets.stored_baselines.clone()

@@ -110,7 +110,7 @@ impl Prober {
     }
 
     fn queue_closed_connection(&self, key: InstanceKey, renew_seq: u64, delay: Duration) {
-        if self.has_marks() && self.is_last_renewal(&key, renew_seq) {
+        if self.is_last_renewal(&key, renew_seq) {
             lock(&self.closed_connections).insert(key, renew_seq, delay);
         }
     }

@@ -39,7 +39,6 @@ pub use health_checks::{CheckResult, HealthUrl};
 use investigation::{InvestigationQueue, Suspicion};
 use rs_registry_api::cluster::ProbeCoverage;
 use rs_registry_api::instances::ProbeDetail;
-use rs_registry_core::cluster::StorageFormat;
 use rs_registry_core::command::Command;
 use rs_registry_core::registry::{AppName, InstanceKey, Lease, MarkUpdate, ProbeResult, Registry};
 use rs_registry_support::runtime::lock;
@@ -269,14 +268,10 @@ impl Prober {
         }
     }
 
-    fn has_marks(&self) -> bool {
-        self.machine.format() >= StorageFormat::PROBE_MARKS
-    }
-
     /// Whether a missing heartbeat means anything: the lease clock is running, and this node has applied every
     /// renewal.
     fn can_judge(&self) -> bool {
-        self.has_marks() && self.timeline.blocker().is_none() && self.consensus.caught_up()
+        self.timeline.blocker().is_none() && self.consensus.caught_up()
     }
 
     /// Baselines and regular probes can wait, so they come after renewals and after the work that an overloaded node

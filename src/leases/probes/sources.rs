@@ -69,27 +69,15 @@ impl Prober {
         let Some(registered) = registered else { return false };
         let is_direct = source.is_some_and(|source| lock(&self.sources).is_direct(source, registered));
         if is_direct != was_direct {
-            self.queue_source(key, is_direct.then_some(registered));
+            lock(&self.sources).unrecorded.insert(key.clone(), is_direct.then_some(registered));
         }
         is_direct || self.networks.permits(registered)
-    }
-
-    fn queue_source(&self, key: &InstanceKey, direct_address: Option<IpAddr>) {
-        let has_marks = self.has_marks();
-        let mut sources = lock(&self.sources);
-        // A new cluster raises its format within seconds, but `max_format` can prevent that indefinitely.
-        if has_marks || sources.unrecorded.len() < MAX_PER_ENTRY {
-            sources.unrecorded.insert(key.clone(), direct_address);
-        }
     }
 
     /// Runs until dropped.
     pub(super) async fn replicate_sources(&self) {
         loop {
             sleep(FLUSH_INTERVAL).await;
-            if !self.has_marks() {
-                continue;
-            }
             let unrecorded = std::mem::take(&mut lock(&self.sources).unrecorded);
             let unrecorded = Vec::from_iter(unrecorded);
             for leases in unrecorded.chunks(MAX_PER_ENTRY) {

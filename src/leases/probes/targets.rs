@@ -165,8 +165,6 @@ pub(super) struct Targets {
     applications: BTreeMap<AppName, ApplicationTargets>,
     claims: BTreeSet<AddressClaim>,
     is_cluster_local: bool,
-    /// False until the cluster can record marks. Nothing would find a dead instance before that.
-    pub holds_leases: bool,
     /// Those of the previous process, until this one has caught up with the cluster.
     pub stored_baselines: Option<Arc<BTreeSet<u64>>>,
     pub has_unstored_baselines: bool,
@@ -209,7 +207,6 @@ impl Targets {
             applications: BTreeMap::new(),
             claims: BTreeSet::new(),
             is_cluster_local: false,
-            holds_leases: false,
             stored_baselines: (!stored_baselines.is_empty()).then(|| stored_baselines.into()),
             has_unstored_baselines: false,
             created_at: Instant::now(),
@@ -222,7 +219,7 @@ impl Targets {
 
     fn port(&self, key: &InstanceKey, renewed: LogTime) -> PortStatus {
         match self.get(&key.app, &key.id) {
-            Some(target) if self.holds_leases && !self.is_address_reused(&target, renewed) => target.status(),
+            Some(target) if !self.is_address_reused(&target, renewed) => target.status(),
             _ => PortStatus::Unknown,
         }
     }

@@ -13,10 +13,10 @@ use rs_registry_core::command::Command;
 
 use super::*;
 
-const NEWEST_RECORDED_FORMAT: u32 = 9;
+const NEWEST_RECORDED_FORMAT: u32 = 10;
 
 /// Each command, and the first format whose recording contains it.
-const COMMANDS: [(&str, u32); 28] = [
+const COMMANDS: [(&str, u32); 31] = [
     ("Register", 1),
     ("Renew", 1),
     ("Cancel", 1),
@@ -45,6 +45,9 @@ const COMMANDS: [(&str, u32); 28] = [
     ("StartDrain", 9),
     ("MarkOverdue", 9),
     ("SetFailing", 9),
+    ("SetMarks", 10),
+    ("SetDirect", 10),
+    ("RequireMinimum", 10),
 ];
 
 /// The commands that only format 6 writes.

@@ -58,7 +58,7 @@ impl Prober {
                 Some(()) = requests.next() => continue,
                 _ = ticks.tick() => {}
             }
-            if lock(&self.health_checks).applications.is_empty() || !self.has_marks() {
+            if lock(&self.health_checks).applications.is_empty() {
                 continue;
             }
             let is_leader = self.consensus.status().role == Role::Leader;

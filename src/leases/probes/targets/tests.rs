@@ -25,7 +25,7 @@ fn due(targets: &mut Targets, registry: &Registry) -> Vec<String> {
 }
 
 fn private_targets() -> Targets {
-    Targets { holds_leases: true, ..Targets::new("private".parse().unwrap(), BTreeSet::new()) }
+    Targets::new("private".parse().unwrap(), BTreeSet::new())
 }
 
 #[test]

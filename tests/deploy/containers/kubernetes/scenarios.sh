@@ -175,12 +175,14 @@ invalid_setting() {
 }
 
 upgrade_with_own_secrets() {
+    local previous_format
     use_chart "$PREVIOUS_RELEASE"
     follow "Use your own Secrets" 1 >/dev/null
     cp deploy/secrets/{ca.pem,admin.password,apps.password} .
     connect
     await_rollout
     eventually register stored-1
+    previous_format=$(cluster_field format)
     use_chart current
 
     assert_fails --reuse-values helm upgrade registry deploy/helm/rs-registry --set image.repository=images.example/rs-registry
@@ -189,7 +191,16 @@ upgrade_with_own_secrets() {
     helm test registry --logs
     assert_fails "generates no Secrets" follow "Change the passwords" 1
     is_absent secret/$name-auto-{ca,users} || fail "Secrets were generated although all are named"
-    under_heartbeats undo_impossible_rollback
+    if [ "$(cluster_field newest_format)" -gt "$previous_format" ]; then
+        under_heartbeats undo_impossible_rollback
+    else
+        under_heartbeats roll_back
+    fi
+}
+
+# cluster_field NAME: prints a field of /api/cluster.
+cluster_field() {
+    curl -fsS --cacert ca.pem --user "admin:$(cat admin.password)" "${pod_urls[0]}/api/cluster" | jq -e ".$1"
 }
 
 # Without max_format, the cluster has raised its storage format, so the previous release must not start.
@@ -207,7 +218,7 @@ log_mentions() {
 
 upgrade_with_max_format() {
     local format
-    format=$(curl -fsS --cacert ca.pem --user "admin:$(cat admin.password)" "${pod_urls[0]}/api/cluster" | jq -e .format)
+    format=$(cluster_field format)
     eval "$(block kubernetes-operations.md Upgrade 1 | sed "s/--reuse-values/& --set settings.max_format=$format/")"
 }
 

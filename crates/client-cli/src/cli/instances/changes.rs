@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::tables::{describe_author, describe_expiry, format_duration};
 use super::{GetArgs, RequestSubject, encode_segment, request};
 use crate::cli::admin_client::{AdminClient, parse};
-use crate::cli::{one_line, plain, print, print_to_stderr, table};
+use crate::cli::{plain, print, print_to_stderr, table};
 
 const HEADER: [&str; 5] = ["time", "ago", "application", "instances", "event"];
 /// The most that a node returns.
@@ -61,16 +61,7 @@ pub(super) async fn get(client: &AdminClient, args: &GetArgs) -> anyhow::Result<
     let query: String = filters.map(|(name, value)| format!("&{name}={}", encode_segment(value))).collect();
     let default_limit = if since.is_some() { DEFAULT_LIMIT_WITH_SINCE } else { PAGE_ROWS };
     let limit = limit.map_or(default_limit, |limit| limit as usize);
-    let mut body = fetch(client, &query, limit).await?;
-    // Only then, because older nodes reject the parameter.
-    if parse::<ChangeList>(&body)?.changes.iter().any(lacks_ids) {
-        match fetch(client, &format!("{query}&ids=yes"), limit).await {
-            Ok(complete) => body = complete,
-            Err(error) => {
-                print_to_stderr(&format!("warning: cannot list every instance: {}", one_line(&error)))
-            }
-        }
-    }
+    let body = fetch(client, &query, limit).await?;
     if args.output.is_json() {
         return args.output.print_if_json(&body);
     }
@@ -83,7 +74,7 @@ pub(super) async fn get(client: &AdminClient, args: &GetArgs) -> anyhow::Result<
 }
 
 async fn fetch(client: &AdminClient, query: &str, limit: usize) -> anyhow::Result<Value> {
-    let path = |rows: usize| format!("/api/changes?limit={}{query}", rows.min(PAGE_ROWS));
+    let path = |rows: usize| format!("/api/changes?ids=yes&limit={}{query}", rows.min(PAGE_ROWS));
     let mut body = request(client, Method::GET, &path(limit), RequestSubject::Nodes).await?;
     let listed = |body: &Value| body["changes"].as_array().map_or(0, Vec::len);
     while listed(&body) < limit
@@ -94,10 +85,6 @@ async fn fetch(client: &AdminClient, query: &str, limit: usize) -> anyhow::Resul
         append_page(&mut body, &page);
     }
     Ok(body)
-}
-
-fn lacks_ids(change: &ChangeRow) -> bool {
-    change.repeats.is_none() && change.instances > change.ids.len() as u64
 }
 
 /// Works on JSON, so that the fields of a newer server are preserved.

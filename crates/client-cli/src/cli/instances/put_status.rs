@@ -1,6 +1,6 @@
 //! `put-status`: sets or removes operator overrides.
 
-use anyhow::{bail, ensure};
+use anyhow::ensure;
 use clap::error::ErrorKind;
 use clap::{Args, ValueEnum};
 use hyper::{Method, StatusCode};
@@ -165,10 +165,8 @@ async fn put_matching(
     });
     let path = if is_guarded { "/api/statuses?keep_minimum=yes" } else { "/api/statuses" };
     let response = client.request(Method::POST, path, Some(&body)).await?;
-    match response.status {
-        StatusCode::NO_CONTENT => {}
-        StatusCode::NOT_FOUND => bail!("this node does not support --match; upgrade it"),
-        _ => return Err(response.into_error()),
+    if response.status != StatusCode::NO_CONTENT {
+        return Err(response.into_error());
     }
     let verb = if selection.instances.len() == 1 { "is" } else { "are" };
     let json =
