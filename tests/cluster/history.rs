@@ -194,31 +194,27 @@ fn reachability(addr: SocketAddr, node_id: usize) -> Vec<bool> {
 
 #[test]
 fn a_new_leader_records_the_return_of_a_node_only_once_it_is_back() {
-    let mut cluster = Cluster::start(3);
-    let lost = cluster.follower();
-    let survivors = [(lost + 1) % 3, (lost + 2) % 3];
-    let addr = cluster.addrs()[survivors[0]];
-    let until_recorded = |expected: &[bool]| {
+    let [lost, lost_later] = [3, 4];
+    let survivors = [0, 1, 2, lost_later];
+    let mut cluster = Cluster::start(5);
+    let addr = cluster.addrs()[0];
+    let until_recorded = |index: usize, expected: &[bool]| {
         until("the history has the node's events", || {
-            let recorded = reachability(addr, lost + 1);
+            let recorded = reachability(addr, index + 1);
             if recorded.ends_with(expected) { Ok(recorded) } else { Err(format!("{recorded:?}")) }
         })
     };
     cluster.nodes[lost].kill();
-    let while_down = until_recorded(&[false]);
+    let while_down = until_recorded(lost, &[false]);
 
-    for is_back in [false, true] {
-        cluster.kill_together(&survivors);
-        if is_back {
-            cluster.nodes[lost].start();
-        }
-        survivors.iter().for_each(|index| cluster.nodes[*index].start());
-        cluster.nodes[survivors[0]].wait_ready();
-        if is_back {
-            until_recorded(&[false, true]);
-        } else {
-            std::thread::sleep(std::time::Duration::from_secs(5));
-            assert_eq!(reachability(addr, lost + 1), while_down);
-        }
-    }
+    cluster.kill_together(&survivors);
+    survivors[..3].iter().for_each(|index| cluster.nodes[*index].start());
+    cluster.nodes[0].wait_ready();
+    // The same scan judges every node, so the new leader has judged both by the time that it records this.
+    until_recorded(lost_later, &[false]);
+    assert_eq!(reachability(addr, lost + 1), while_down);
+
+    cluster.kill_together(&survivors[..3]);
+    cluster.start_nodes();
+    until_recorded(lost, &[false, true]);
 }

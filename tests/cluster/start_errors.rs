@@ -54,6 +54,20 @@ fn fails_if_data_dir_is_in_use() {
 }
 
 #[test]
+#[ignore = "needs strace, and permission to trace processes"]
+fn fails_and_keeps_the_stored_state_if_it_cannot_be_locked() {
+    let mut cluster = Cluster::start(1);
+    assert!(cluster.nodes[0].terminate().success());
+    let mut spec = cluster.nodes[0].spec.clone();
+    let store = format!("--trace-path={}", spec.data_dir.join("state/db").display());
+    let strace = ["strace", "--follow-forks", "--output=/dev/null", "--inject=flock:error=ENOLCK", &store];
+    spec.extra_flags.push("--log-filter=warn".to_owned());
+    spec.wrapper = strace.map(str::to_owned).into();
+    assert_startup_fails(&spec, "cannot be locked: No locks available");
+    assert!(!spec.data_dir.join("state.damaged").exists());
+}
+
+#[test]
 fn fails_if_node_is_not_in_initial_cluster() {
     let (cluster, mut spec) = setup();
     spec.initial_cluster = format!("8={}", spec.peer);

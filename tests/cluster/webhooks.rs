@@ -178,13 +178,18 @@ fn receiver_converges_after_errors_without_alerts_that_ended_meanwhile() {
     }
     flaky.wait_for("CART", 404, &["started"]);
     steady.wait_for("CART", 200, &["started"]);
+    // From here on, `filtered` would get this alert before the resolution of its own.
+    steady.wait_for("ORDERS", 200, &["started"]);
     flaky.respond_with(502);
     report_status(addr, "CART", "UP");
     steady.wait_for("CART", 200, &["started", "resolved"]);
     flaky.respond_with(200);
     flaky.wait_for("ORDERS", 200, &["started"]);
     filtered.wait_for("CART", 200, &["started", "resolved"]);
-    thread::sleep(Duration::from_secs(3));
+    // A receiver is brought up to date as a whole, so nothing older is pending once it has a later alert.
+    report_status(addr, "LATER", "DOWN");
+    flaky.wait_for("LATER", 200, &["started"]);
+    steady.wait_for("LATER", 200, &["started"]);
     assert!(
         flaky.states("CART", 200).is_empty() && flaky.states("CART", 502).iter().all(|it| it == "started")
     );

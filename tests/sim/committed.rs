@@ -132,6 +132,12 @@ impl CommittedLog {
             }
             self.entries.insert(index, digest);
             self.check_majority(host, digest.log_id, hosts, checker);
+            for other in hosts.iter().filter(|other| other.disk.has_entry_without_vote(digest.log_id)) {
+                checker.record_violation(format!(
+                    "node {} stored entry {index} without a vote for its term",
+                    other.id
+                ));
+            }
             record_writes(now_ms, &entry, checker);
             if let EntryPayload::Membership(membership) = &entry.payload {
                 self.voters = membership.get_joint_config().clone();

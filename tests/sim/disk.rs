@@ -225,6 +225,14 @@ impl SimDisk {
         state.synced.log_id_at(log_id.index) == Some(log_id) || state.synced.purged >= Some(log_id)
     }
 
+    /// Whether an entry would survive a power cut, but no vote of its term or a later one. The node could then vote
+    /// twice in that term.
+    pub fn has_entry_without_vote(&self, log_id: LogId) -> bool {
+        let synced = &self.state().synced;
+        let voted_term = synced.vote.map_or(0, |vote| vote.leader_id.term);
+        synced.log_id_at(log_id.index) == Some(log_id) && voted_term < log_id.leader_id.term
+    }
+
     /// The first log index whose entries may have been lost or changed since the last call.
     pub fn take_lost_from(&self) -> Option<u64> {
         self.state().lost_from.take()

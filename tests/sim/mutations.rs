@@ -1,10 +1,9 @@
 //! Validates the invariant checks themselves: they must detect every injected bug.
 //!
 //! Each test scripts the faults that expose its bug, so that it depends on no particular seed. The scripts also
-//! test the server: `SIM_MUTATIONS=false` runs only their controls, as the gate does.
+//! test the server, because each runs again without its bug.
 
 use rs_registry::injected_bugs::InjectedBug;
-use rs_registry_testkit::env_value;
 
 use super::bug_injection::BugInjection;
 use super::disk::DiskBug;
@@ -44,9 +43,6 @@ impl From<DiskBug> for BugInjection {
 /// Asserts that `bug` causes the `expected` violation, and that the same run has no violation without it.
 #[track_caller]
 fn assert_detects(bug: impl Into<BugInjection>, scenario: &Scenario, expected: &str) {
-    if env_value("SIM_MUTATIONS") == Some(false) {
-        return assert_no_violations(scenario);
-    }
     let bug = bug.into();
     for seed in 1..=MAX_SEEDS {
         let violations = world::run(&Scenario { seed, bug, ..scenario.clone() }).violations;
@@ -80,11 +76,14 @@ fn invariants_detect_an_acknowledgment_before_its_sync() {
     assert_detects(DiskBug::AcksBeforeSync, &scenario, "is durable only on");
 }
 
-/// The nodes reuse a term, which can violate any of several invariants.
 #[test]
 fn invariants_detect_lost_votes() {
     let script = [(FaultKind::Kill(Leader), 5000..6500), (FaultKind::CutPower(All), 8000..8500)];
-    assert_detects(DiskBug::DropsVotes, &Scenario::scripted(MINIMAL, repeat(2, 6000, &script)), "");
+    assert_detects(
+        DiskBug::DropsVotes,
+        &Scenario::scripted(MINIMAL, repeat(2, 6000, &script)),
+        "without a vote for its term",
+    );
 }
 
 /// An isolated leader's log is truncated, and the same node must then lose power before its next purge.

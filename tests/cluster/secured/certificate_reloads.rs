@@ -1,7 +1,6 @@
 //! Reloads of certificates that are valid by themselves, but that peers or clients would reject.
 
 use std::fs;
-use std::thread;
 use std::time::{Duration, SystemTime};
 
 use rs_registry_testkit::test_ca::{CaMarking, HOST, IssuedCert, TestCa, tls_client_config};
@@ -11,10 +10,15 @@ use super::misconfiguration::{add_file, add_peer_tls, files_dir, until_alerts};
 
 const CUT_OFF: &str = "would cut this node off";
 const RELOADED: &str = "reloaded peer certificates";
+const PROBED: &str = "probed peers with the new certificates";
+const LOG_PROBES: &str = "--log-filter=warn,rs_registry=info,rs_registry::node::peer_tls_reload=debug";
 
 fn start_cluster(size: u64, ca: &TestCa) -> Cluster {
     Cluster::start_prepared(size, |specs| {
-        specs.iter_mut().for_each(|spec| add_peer_tls(spec, ca, &ca.issue(HOST)));
+        for spec in specs {
+            add_peer_tls(spec, ca, &ca.issue(HOST));
+            spec.extra_flags.push(LOG_PROBES.to_owned());
+        }
     })
 }
 
@@ -92,7 +96,12 @@ fn rotation_steps_wait_for_the_other_nodes() {
 
     // A retry while the peer is down must not forget that.
     late.kill();
-    thread::sleep(Duration::from_secs(13));
+    let probes = early.log().matches(PROBED).count();
+    let retried = until("the files are probed again", || {
+        let log = early.log();
+        log.lines().filter(|line| line.contains(PROBED)).nth(probes).map(str::to_owned).ok_or(log)
+    });
+    assert!(retried.contains("Lost(RejectsCertificate)"), "{retried}");
     assert_eq!(early.log().matches(RELOADED).count(), 1);
     write_peer_cas(late, &[&old_ca, &new_ca]);
     late.start();

@@ -372,6 +372,8 @@ impl<'i> InstanceSummary<'i> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::{Duration, Instant};
+
     use super::*;
 
     #[test]
@@ -502,23 +504,48 @@ mod tests {
         }
     }
 
-    /// In quadratic time, this would take hours.
     #[test]
-    fn any_sequence_of_delimiters_is_redacted_in_linear_time() {
+    fn no_sequence_of_delimiters_exposes_a_password_or_changes_other_text() {
         let parts = [
             "", "@", ":", "=", " ", "\"", "'", "{", "]", "\\", "://", "ż", "-", "1", "pwd", "<pwd>", "--pwd ",
         ];
         for first in parts {
             for second in parts {
                 for third in parts {
-                    redact_text(&[first, second, third].concat().repeat(3));
-                    redact_text(&["\"pwd\":", first, second, third].concat());
+                    let delimiters = [first, second, third].concat();
+                    assert_only_redacts(&delimiters.repeat(3));
+                    assert_only_redacts(&format!("\"pwd\":{delimiters}"));
                 }
             }
         }
-        for unit in ["a:b@", "a://b:", "\"pwd\":{", "\"a\":", "pwd='", "<pwd>", " ", "a pwd:", "--a ", "pwd"]
-        {
-            redact_text(&format!("{}@ =", unit.repeat(500_000 / unit.len())));
+    }
+
+    /// In quadratic time, this would take hours.
+    #[test]
+    fn long_repetitions_are_redacted_in_linear_time() {
+        let redaction = std::thread::spawn(|| {
+            for unit in
+                ["a:b@", "a://b:", "\"pwd\":{", "\"a\":", "pwd='", "<pwd>", " ", "a pwd:", "--a ", "pwd"]
+            {
+                assert_only_redacts(&format!("{}@ =", unit.repeat(500_000 / unit.len())));
+            }
+        });
+        let deadline = Instant::now() + Duration::from_mins(5);
+        while !redaction.is_finished() {
+            assert!(Instant::now() < deadline, "the redaction is still running");
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        redaction.join().unwrap();
+    }
+
+    /// Appends a password, which must be hidden. The rest of the result must be parts of the text, in order.
+    fn assert_only_redacts(prefix: &str) {
+        let text = format!("{prefix} https://ann:hunter2@host/");
+        let redacted = redact_text(&text);
+        assert!(!redacted.contains("hunter2"), "{prefix:.40}");
+        let mut rest = text.as_str();
+        for part in redacted.split(REDACTED) {
+            rest = rest.split_once(part).unwrap_or_else(|| panic!("{prefix:.40} has no {part:.40}")).1;
         }
     }
 }
