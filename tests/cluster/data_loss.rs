@@ -1,13 +1,9 @@
 //! A member that restarts with an empty or stale data directory must not help elect a leader that is missing
 //! acknowledged writes.
 
-use std::time::Duration;
-use std::{fs, thread};
+use std::fs;
 
 use rs_registry_testkit::{Cluster, Document, Node, Request, applications, copy_dir, run, run_ok, until};
-
-/// Longer than the delay after which an empty majority bootstraps.
-pub const LONG_SILENCE: Duration = Duration::from_secs(7);
 
 pub fn register(node: &Node, id: &str) {
     let document = Document::new("DEMO", id).lease_secs(600);
@@ -16,12 +12,6 @@ pub fn register(node: &Node, id: &str) {
 
 pub fn has_instance(node: &Node, id: &str) -> bool {
     applications(node.spec.http).get("DEMO").is_some_and(|instances| instances.contains_key(id))
-}
-
-pub(crate) fn wait_until_live(node: &Node) {
-    until("the node is live", || {
-        Request::get("/livez").send(node.spec.http).map(drop).map_err(|error| error.to_string())
-    });
 }
 
 pub fn wipe_data_dir(node: &Node) {
@@ -45,30 +35,6 @@ fn wiped_member_recovers_automatically_if_peers_have_quorum() {
     cluster.nodes[lost].start();
     cluster.nodes[lost].wait_ready();
     assert!(has_instance(&cluster.nodes[lost], "first"));
-    cluster.assert_states_equal();
-}
-
-/// Of the two running nodes, one never had the write and the other lost it with its disk.
-#[test]
-fn wiped_member_does_not_elect_node_missing_acknowledged_writes() {
-    let mut cluster = Cluster::start(3);
-    let [leader, lagging, lost] = leader_and_followers(&mut cluster);
-    cluster.nodes[lagging].kill();
-    register(&cluster.nodes[leader], "acknowledged");
-    cluster.nodes[lost].kill();
-    wipe_data_dir(&cluster.nodes[lost]);
-    cluster.nodes[leader].kill();
-    cluster.nodes[lost].start();
-    wait_until_live(&cluster.nodes[lost]);
-    thread::sleep(LONG_SILENCE);
-    cluster.nodes[lagging].start();
-    wait_until_live(&cluster.nodes[lagging]);
-    cluster.nodes[lost].wait_unready("this node's data directory is empty");
-    assert_eq!(Request::get("/eureka/apps").expect(cluster.nodes[lost].spec.http).status, 503);
-    assert_eq!(Document::new("DEMO", "no").register().expect(cluster.nodes[lagging].spec.http).status, 503);
-    cluster.nodes[leader].start();
-    cluster.nodes.iter_mut().for_each(Node::wait_ready);
-    assert!(cluster.nodes.iter().all(|node| has_instance(node, "acknowledged")));
     cluster.assert_states_equal();
 }
 
@@ -102,31 +68,6 @@ fn wiped_member_of_five_waits_for_a_commit_by_the_leader() {
     let barrier: serde_json::Value = serde_json::from_slice(&barrier).unwrap();
     assert!(barrier["term"].as_u64().unwrap() > term, "admitted without a new leader: {barrier}");
     assert!(has_instance(&cluster.nodes[lost], "acknowledged"));
-}
-
-/// The configuration is that of a chart with one founding replica.
-#[test]
-fn wiped_founder_rejoins_the_members_that_joined_later() {
-    let mut cluster = Cluster::start_prepared(3, |specs| {
-        let members = specs[0].initial_cluster.clone();
-        let (founder, others) = members.split_once(',').unwrap();
-        specs[0].initial_cluster = founder.to_owned();
-        specs[0].extra_flags.push(format!("--additional-members={others}"));
-        specs[1..].iter_mut().for_each(|spec| spec.extra_flags.push("--auto-join".to_owned()));
-    });
-    let urls = format!("--urls=http://{}", cluster.nodes[0].spec.http);
-    for id in ["2", "3"] {
-        run_ok(&["cluster", &urls, "promote", id]);
-    }
-    register(&cluster.nodes[0], "acknowledged");
-    cluster.nodes.iter_mut().for_each(Node::kill);
-    wipe_data_dir(&cluster.nodes[0]);
-    cluster.nodes[0].start();
-    thread::sleep(LONG_SILENCE);
-    cluster.nodes[0].wait_unready("It has not joined a cluster yet");
-    cluster.nodes[1..].iter_mut().for_each(Node::start);
-    cluster.nodes[0].wait_ready();
-    assert!(has_instance(&cluster.nodes[0], "acknowledged"));
 }
 
 /// Starts a node that must exit with an error, and returns that error.
@@ -208,19 +149,6 @@ fn lose_acknowledged_write(cluster: &mut Cluster) -> [usize; 3] {
     cluster.nodes[lost].wait_unready("this node's data directory is missing acknowledged");
     cluster.nodes[leader].kill();
     [leader, lagging, lost]
-}
-
-#[test]
-fn stale_member_does_not_elect_node_missing_acknowledged_writes() {
-    let mut cluster = Cluster::start(3);
-    let [leader, lagging, _] = lose_acknowledged_write(&mut cluster);
-    cluster.nodes[lagging].start();
-    wait_until_live(&cluster.nodes[lagging]);
-    assert_eq!(Document::new("DEMO", "no").register().expect(cluster.nodes[lagging].spec.http).status, 503);
-    cluster.nodes[leader].start();
-    cluster.nodes.iter_mut().for_each(Node::wait_ready);
-    assert!(cluster.nodes.iter().all(|node| has_instance(node, "acknowledged")));
-    cluster.assert_states_equal();
 }
 
 /// No leader is left to report the loss to the new process.

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -12,69 +12,40 @@ use serde_json::json;
 /// Exceeds the duration of any drain in these tests.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Describes how a client library fetches the registry.
-#[derive(Clone, Copy)]
-pub struct ClientProfile {
-    pub user_agent: &'static str,
-    pub path: &'static str,
-    pub sends_cookies: bool,
-}
-
 /// A client that polls the registry. It sticks to one node and fails over on errors.
 pub struct PollingReader {
     stop_flag: Arc<AtomicBool>,
     saw_out_of_service: Arc<AtomicBool>,
-    reads: Arc<AtomicUsize>,
     handle: Option<JoinHandle<()>>,
 }
 
 impl PollingReader {
     /// Starts a reader that polls the delta without cookies.
     pub fn start(addrs: &[SocketAddr], interval: Duration) -> Self {
-        let client =
-            ClientProfile { user_agent: "a caller", path: "/eureka/apps/delta", sends_cookies: false };
-        Self::start_as(client, addrs, interval)
-    }
-
-    pub fn start_as(client: ClientProfile, addrs: &[SocketAddr], interval: Duration) -> Self {
-        let (stop_flag, saw_out_of_service, reads) =
-            (Arc::<AtomicBool>::default(), Arc::<AtomicBool>::default(), Arc::default());
-        let (stopped, saw_change, read_count) =
-            (stop_flag.clone(), saw_out_of_service.clone(), Arc::<AtomicUsize>::clone(&reads));
+        let stop_flag = Arc::<AtomicBool>::default();
+        let saw_out_of_service = Arc::<AtomicBool>::default();
+        let stopped = stop_flag.clone();
+        let saw_change = saw_out_of_service.clone();
         let mut addrs = addrs.to_vec();
         let handle = thread::spawn(move || {
             // Clients fetch the whole registry before their first delta.
-            let mut path = client.path.trim_end_matches("/delta");
-            let mut cookie: Option<String> = None;
+            let mut path = "/eureka/apps";
             while !stopped.load(Ordering::Relaxed) {
                 let next = Instant::now() + interval;
-                let read = Request::get(path).accept_json().header("User-Agent", client.user_agent);
-                let read = match &cookie {
-                    Some(cookie) => read.header("Cookie", cookie),
-                    None => read,
-                };
+                let read = Request::get(path).accept_json().header("User-Agent", "a caller");
                 let Ok(response) = read.send(addrs[0]) else {
                     addrs.rotate_left(1);
                     thread::sleep(Duration::from_millis(20));
                     continue;
                 };
-                if let Some(set_cookie) = response.header("Set-Cookie").filter(|_| client.sends_cookies) {
-                    cookie = set_cookie.split(';').next().map(str::to_owned);
-                }
-                path = client.path;
+                path = "/eureka/apps/delta";
                 saw_change.store(response.text().contains("OUT_OF_SERVICE"), Ordering::Relaxed);
-                read_count.fetch_add(1, Ordering::Relaxed);
                 while Instant::now() < next && !stopped.load(Ordering::Relaxed) {
                     thread::sleep(Duration::from_millis(20));
                 }
             }
         });
-        Self { stop_flag, saw_out_of_service, reads, handle: Some(handle) }
-    }
-
-    /// Returns the number of responses received.
-    pub fn reads(&self) -> usize {
-        self.reads.load(Ordering::Relaxed)
+        Self { stop_flag, saw_out_of_service, handle: Some(handle) }
     }
 
     /// Whether the last response contained an `OUT_OF_SERVICE` instance.
@@ -258,58 +229,4 @@ fn drain_survives_node_failure_and_is_rejected_without_quorum() {
     let rejected: Response = drain(&Document::new("ORDERS", "o-2"), "").expect(addrs[survivor]);
     assert_eq!((rejected.status, rejected.header("retry-after")), (503, Some("1")));
     assert_eq!(status(&Document::new("ORDERS", "o-2"), addrs[survivor]), "UP");
-}
-
-#[test]
-fn drain_completes_within_one_poll_interval_plus_500ms() {
-    const INTERVAL: Duration = Duration::from_secs(2);
-    const MAX_DRAIN_TIME: Duration = Duration::from_millis(2500);
-    // Request patterns of real Java, Python and Node.js clients.
-    const CLIENTS: [ClientProfile; 5] = [
-        ClientProfile { user_agent: "Java/17.0.15", path: "/eureka/apps/delta", sends_cookies: true },
-        ClientProfile { user_agent: "Python-urllib/3.11", path: "/eureka/apps/", sends_cookies: false },
-        ClientProfile { user_agent: "python-requests/2.32.3", path: "/eureka/apps/", sends_cookies: true },
-        ClientProfile { user_agent: "node", path: "/eureka/apps", sends_cookies: false },
-        ClientProfile { user_agent: "node", path: "/eureka/apps", sends_cookies: true },
-    ];
-    let cluster = Cluster::start(3);
-    let addrs = cluster.addrs();
-    let old = register(addrs[0]);
-    // All callers share the loopback address.
-    for id in ["c-1", "c-2", "c-3"] {
-        let document = Document::new("CART", id).set("ipAddr", json!("127.0.0.1"));
-        assert_eq!(document.register().expect(addrs[0]).status, 204);
-    }
-    let start = |client: &ClientProfile| {
-        // Stagger the readers.
-        thread::sleep(INTERVAL / 11);
-        PollingReader::start_as(*client, &[addrs[2]], INTERVAL)
-    };
-    let readers: Vec<PollingReader> = CLIENTS.iter().map(start).collect();
-    until("every reader has polled four times", || {
-        let reads: Vec<usize> = readers.iter().map(PollingReader::reads).collect();
-        if reads.iter().all(|reads| *reads > 3) { Ok(()) } else { Err(format!("{reads:?}")) }
-    });
-    let mut durations = Vec::new();
-    for reader in &readers {
-        assert_eq!(old.register().expect(addrs[0]).status, 204);
-        until("all readers see the instance as UP", || {
-            if readers.iter().any(PollingReader::saw_out_of_service) { Err(String::new()) } else { Ok(()) }
-        });
-        // Start right after a poll, so the drain has to wait a full interval.
-        let reads = reader.reads();
-        until("the next poll", || if reader.reads() > reads { Ok(()) } else { Err(String::new()) });
-        let started_at = Instant::now();
-        let drained = drain(&old, "&settle=0s&timeout=20s").expect(addrs[1]);
-        durations.push(started_at.elapsed());
-        assert_eq!(drained.status, 200, "{}", drained.text());
-        assert!(readers.iter().all(PollingReader::saw_out_of_service), "{durations:?}");
-    }
-    // Check the median, to tolerate load spikes.
-    durations.sort_unstable();
-    assert!(
-        durations[durations.len() / 2] <= MAX_DRAIN_TIME
-            && durations[durations.len() - 1] <= 2 * MAX_DRAIN_TIME,
-        "{durations:?}"
-    );
 }

@@ -2,7 +2,6 @@
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
-use std::thread;
 use std::time::{Duration, Instant};
 
 use rs_registry_testkit::{Cluster, Connection, Document, Request, SERVER, run, run_ok, until};
@@ -28,76 +27,6 @@ fn wait_until_out_of_service(document: &Document, cluster: &Cluster, index: usiz
         status if status == "OUT_OF_SERVICE" => Ok(()),
         status => Err(status),
     });
-}
-
-#[test]
-fn frozen_caller_delays_drain_by_at_most_two_intervals() {
-    let cluster = Cluster::start(1);
-    let addr = cluster.nodes[0].spec.http;
-    let old = register(addr);
-    let reader = PollingReader::start(&[addr], Duration::from_secs(3));
-    let interval = wait_for_reader_interval(&cluster, |interval| interval > Duration::from_secs(2));
-    reader.stop();
-    let start = Instant::now();
-    let drained = drain(&old, "&settle=0s&timeout=60s").expect(addr);
-    assert_eq!((drained.status, &drained.value()["state"]), (200, &json!("drained")), "{}", drained.text());
-    let elapsed = start.elapsed();
-    assert!(
-        elapsed > Duration::from_secs(1) && elapsed < 2 * interval + SLACK,
-        "{elapsed:?} for {interval:?}"
-    );
-}
-
-#[test]
-fn drain_waits_for_both_callers_sharing_an_address() {
-    const INTERVAL: Duration = Duration::from_secs(4);
-    let cluster = Cluster::start(1);
-    let addr = cluster.nodes[0].spec.http;
-    let old = register(addr);
-    let neighbor = Document::new("CART", "c-1").set("ipAddr", json!("127.0.0.1"));
-    assert_eq!(neighbor.register().expect(addr).status, 204);
-    let first = PollingReader::start(&[addr], INTERVAL);
-    until("the first reader polls", || if first.reads() > 0 { Ok(()) } else { Err(String::new()) });
-    // Stagger the readers so that one sees a change long before the other.
-    thread::sleep(INTERVAL / 4);
-    let second = PollingReader::start(&[addr], INTERVAL);
-    until("the second reader polls twice", || if second.reads() > 1 { Ok(()) } else { Err(String::new()) });
-    // While the two are mistaken for one reader, the estimated interval is too short.
-    wait_for_reader_interval(&cluster, |interval| interval > INTERVAL * 7 / 8);
-    let drained = drain(&old, "&settle=0s&timeout=60s").expect(addr);
-    assert_eq!(drained.status, 200, "{}", drained.text());
-    assert!(
-        first.saw_out_of_service() && second.saw_out_of_service(),
-        "{} {}",
-        first.saw_out_of_service(),
-        second.saw_out_of_service()
-    );
-}
-
-#[test]
-fn drain_waits_for_readers_of_failed_node_to_fail_over() {
-    let mut cluster = Cluster::start(3);
-    let addrs = cluster.addrs();
-    let old = register(addrs[0]);
-    let victim = cluster.follower();
-    let (coordinator, fallback) = ((victim + 1) % 3, (victim + 2) % 3);
-    let reader = PollingReader::start(&[addrs[victim], addrs[fallback]], Duration::from_secs(3));
-    until("the reader's interval is known", || {
-        let body = Request::get("/api/readers").expect(addrs[coordinator]).value();
-        if body["readers"][0]["interval_ms"].is_u64() { Ok(()) } else { Err(body.to_string()) }
-    });
-    let reads = reader.reads();
-    // Start the drain right after a poll, so the next poll comes after the reader's node has died.
-    until("the next poll", || if reader.reads() > reads { Ok(()) } else { Err(String::new()) });
-    let draining = {
-        let (request, addr) = (drain(&old, "&settle=0s&timeout=60s"), addrs[coordinator]);
-        thread::spawn(move || request.expect(addr))
-    };
-    wait_until_out_of_service(&old, &cluster, coordinator);
-    cluster.nodes[victim].kill();
-    let drained = draining.join().expect("drain request failed");
-    assert_eq!(drained.status, 200, "{}", drained.text());
-    assert!(reader.saw_out_of_service(), "reader should have failed over: {}", drained.text());
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The parts of lease holds that the simulation lacks: threads, TLS, real tokens, watches, drains and the CLI. The
+//! The parts of lease holds that the simulation lacks: threads, TLS, real tokens and the CLI. The
 //! rules and their timing are tested in `tests/sim/lease_scripts.rs`.
 
 use std::fs;
@@ -11,8 +11,6 @@ use rs_registry_testkit::test_issuer::TestIssuer;
 use rs_registry_testkit::users::{PASSWORD, basic, bearer, enable_auth, write_auth_file};
 use rs_registry_testkit::{Cluster, Document, MetricSamples, Request, TestDir, run_ok, until};
 use serde_json::json;
-
-use super::drain::{self, PollingReader};
 
 const LEASE_SECS: u32 = 6;
 
@@ -68,27 +66,6 @@ fn frozen_follower_holds_only_its_own_leases_and_explains_them() {
     assert_eq!(Request::get("/api/holds").expect(healthy).value()["total"], 0);
 }
 
-#[test]
-fn double_leases_doubles_only_renewed_leases() {
-    let cluster = Cluster::start_with(1, &["--double-leases", "true"]);
-    let addr = cluster.addrs()[0];
-    let started_at = Instant::now();
-    let renewed = register("renewed", addr);
-    renewed.renew().expect_eventually(addr, 200);
-    register("registered", addr).read().expect_eventually(addr, 404);
-
-    let detail = Request::get("/api/instances/ORDERS/renewed").expect(addr).value();
-    assert_eq!(detail["lease"]["effective_duration_ms"], 12_000, "{detail}");
-    let snapshot = Request::get("/api/watch").expect(addr).value();
-    assert_eq!(snapshot["events"][0]["instance"]["lease"]["effective_duration_ms"], 12_000, "{snapshot}");
-    assert_eq!(Request::put("/eureka/apps/ORDERS/renewed/metadata?a=b").expect(addr).status, 200);
-    let position = snapshot["position"].as_str().unwrap();
-    let change = Request::get(&format!("/api/watch?position={position}")).expect(addr).value();
-    assert_eq!(change["events"][0]["instance"]["lease"]["effective_duration_ms"], 12_000, "{change}");
-    renewed.read().expect_eventually(addr, 404);
-    assert!(started_at.elapsed() >= Duration::from_secs(12), "expired after {:?}", started_at.elapsed());
-}
-
 fn start_with_peer_tls() -> Cluster {
     let ca = TestCa::new();
     let dir = TestDir::temporary();
@@ -103,8 +80,10 @@ fn start_with_peer_tls() -> Cluster {
 }
 
 /// Stops all nodes for longer than a lease. The floor must then hold a lease for its client's backoff, and no longer.
-fn assert_gap_holds_only_the_floor(mut cluster: Cluster) {
+#[test]
+fn restart_of_all_nodes_with_peer_tls_holds_only_the_floor() {
     const GAP: Duration = Duration::from_secs(12);
+    let mut cluster = start_with_peer_tls();
     let addr = cluster.addrs()[0];
     Document::new("STOCK", "alive").lease_secs(3600).register().expect_eventually(addr, 204);
     let dead = Document::new("STOCK", "dead").lease_secs(LEASE_SECS);
@@ -128,16 +107,6 @@ fn assert_gap_holds_only_the_floor(mut cluster: Cluster) {
     let lease = Duration::from_secs(LEASE_SECS.into());
     assert!(restarted_at.elapsed() >= lease + GAP, "expired after {:?}", restarted_at.elapsed());
     cluster.assert_states_equal();
-}
-
-#[test]
-fn restart_of_all_nodes_holds_only_the_floor() {
-    assert_gap_holds_only_the_floor(Cluster::start(3));
-}
-
-#[test]
-fn restart_of_all_nodes_with_peer_tls_holds_only_the_floor() {
-    assert_gap_holds_only_the_floor(start_with_peer_tls());
 }
 
 #[test]
@@ -174,37 +143,4 @@ fn lease_whose_token_ran_out_is_held_until_any_node_sees_a_newer_token() {
         if until_ms < holds["now_ms"].as_i64().unwrap() + 600_000 { Ok(()) } else { Err(holds.to_string()) }
     });
     waiting.read().with(&admin).expect_eventually(addr, 404);
-}
-
-#[test]
-fn drain_is_not_confirmed_if_a_node_freezes_before_it_reports_its_first_caller() {
-    let mut cluster = Cluster::start(3);
-    let frozen = cluster.follower();
-    let healthy = cluster.addrs()[(frozen + 1) % 3];
-    let old = drain::register(healthy);
-    // This collects a report from each node, none of which has a reader yet.
-    Request::get("/api/cluster?ask=members").expect_eventually(healthy, 200);
-    Request::get("/eureka/apps/delta").expect_eventually(cluster.addrs()[frozen], 200);
-    cluster.nodes[frozen].pause();
-    let response = drain::drain(&old, "&settle=0s&timeout=12s").expect(healthy);
-    cluster.nodes[frozen].resume();
-    assert_eq!(response.value()["state"], "timed_out", "{}", response.text());
-}
-
-#[test]
-fn drain_is_not_confirmed_while_a_caller_may_hang_on_a_frozen_node() {
-    let mut cluster = Cluster::start(3);
-    let frozen = cluster.follower();
-    let healthy = cluster.addrs()[(frozen + 1) % 3];
-    let old = drain::register(healthy);
-    let _reader = PollingReader::start(&[cluster.addrs()[frozen]], Duration::from_secs(1));
-    until("the reader's interval is known", || {
-        let body = Request::get("/api/readers").expect(healthy).value();
-        if body["readers"][0]["interval_ms"].is_u64() { Ok(()) } else { Err(body.to_string()) }
-    });
-    cluster.nodes[frozen].pause();
-    // A reader with short timeouts would have failed over after 6 s.
-    let response = drain::drain(&old, "&settle=0s&timeout=12s").expect(healthy);
-    cluster.nodes[frozen].resume();
-    assert_eq!(response.value()["state"], "timed_out", "{}", response.text());
 }

@@ -1,17 +1,8 @@
 //! Member lists that are wrong, incomplete or stale must neither split a cluster nor strand a node.
 
-use std::thread;
-use std::time::Duration;
+use rs_registry_testkit::{Cluster, Node, Request, TestDir, free_addr, run_err, run_ok};
 
-use rs_registry_testkit::{Cluster, Node, Request, TestDir, free_addr, run_err, run_ok, until};
-
-use super::data_loss::{LONG_SILENCE, has_instance, register, wipe_data_dir};
-
-/// The cluster's list, with a wrong address for the node at `index`.
-fn list_with_typo(cluster: &Cluster, index: usize) -> String {
-    let spec = &cluster.nodes[index].spec;
-    spec.initial_cluster.replace(&spec.peer.to_string(), &free_addr().to_string())
-}
+use super::data_loss::{has_instance, register, wipe_data_dir};
 
 fn bootstrap_requires_all(value: bool) -> (String, String) {
     ("RS_REGISTRY_BOOTSTRAP_REQUIRES_ALL".to_owned(), value.to_string())
@@ -66,83 +57,6 @@ fn promotion_is_rejected_while_a_member_could_bootstrap_a_second_cluster() {
     cluster.nodes[2].spec.initial_cluster = all;
     cluster.nodes[2].restart();
     grow(&mut cluster);
-}
-
-#[test]
-fn grown_founder_that_lists_only_itself_rejoins_after_a_disk_loss() {
-    let mut cluster = founder_with_two_learners();
-    grow(&mut cluster);
-    cluster.nodes[0].spec.extra_flags.clear();
-    assert!(cluster.nodes[0].terminate().success());
-    wipe_data_dir(&cluster.nodes[0]);
-    cluster.leader();
-
-    // Without a delay, a call from the leader could arrive before the bootstrap by chance.
-    cluster.nodes[1..].iter().for_each(Node::pause);
-    cluster.nodes[0].start();
-    cluster.nodes[0].wait_unready("waits a few seconds for a call");
-    thread::sleep(Duration::from_secs(1));
-    cluster.nodes[1..].iter().for_each(Node::resume);
-    cluster.nodes[0].wait_ready();
-    assert!(has_instance(&cluster.nodes[0], "first"));
-    cluster.assert_states_equal();
-}
-
-#[test]
-fn founders_wait_until_their_lists_agree() {
-    let mut cluster = Cluster::configure_in(TestDir::temporary(), 3, |_| {});
-    let correct = cluster.nodes[1].spec.initial_cluster.clone();
-    let wrong = list_with_typo(&cluster, 1);
-    cluster.nodes[1].start();
-    cluster.nodes[1].wait_unready("no leader");
-    for index in [0, 2] {
-        cluster.nodes[index].spec.initial_cluster.clone_from(&wrong);
-        cluster.nodes[index].start();
-    }
-    thread::sleep(LONG_SILENCE);
-    cluster.nodes[0].wait_unready(&format!("node 1 has {wrong}, but node 2 has {correct}"));
-    cluster.nodes[1].wait_for_log(&format!("node 2 has {correct}, but node 1 has {wrong}"));
-    assert!(cluster.nodes.iter().all(|node| node.view().unwrap().term == 0));
-
-    for index in [0, 2] {
-        cluster.nodes[index].kill();
-        cluster.nodes[index].spec.initial_cluster.clone_from(&correct);
-        cluster.nodes[index].start();
-    }
-    cluster.nodes.iter_mut().for_each(Node::wait_ready);
-    register(&cluster.nodes[1], "first");
-    cluster.assert_states_equal();
-}
-
-#[test]
-fn first_entry_of_an_abandoned_bootstrap_does_not_enter_the_cluster() {
-    let mut cluster = Cluster::configure_in(TestDir::temporary(), 3, |_| {});
-    let correct = cluster.nodes[0].spec.initial_cluster.clone();
-    let wrong = list_with_typo(&cluster, 2);
-    cluster.nodes[0].spec.initial_cluster.clone_from(&wrong);
-    cluster.nodes[0].spec.environment.push(bootstrap_requires_all(false));
-    // Node 2 responds as empty, but does not vote.
-    cluster.nodes[1].spec.extra_flags = vec!["--join".to_owned()];
-    cluster.nodes[..2].iter_mut().for_each(Node::start);
-    until("node 1 campaigns", || {
-        let view = cluster.nodes[0].view()?;
-        (view.term > 0).then_some(()).ok_or(format!("{view:?}"))
-    });
-    cluster.nodes.iter_mut().for_each(Node::kill);
-
-    cluster.nodes[1].spec.extra_flags.clear();
-    cluster.nodes[1..].iter_mut().for_each(|node| node.spec.environment.push(bootstrap_requires_all(false)));
-    cluster.nodes[1..].iter_mut().for_each(Node::start);
-    cluster.nodes[1].wait_ready();
-    register(&cluster.nodes[1], "first");
-    let node = &mut cluster.nodes[0];
-    node.spec.initial_cluster.clone_from(&correct);
-    node.start();
-    node.wait_unready(&format!("with the members {wrong}, but the cluster was bootstrapped with {correct}"));
-    node.kill();
-    wipe_data_dir(node);
-    node.restart();
-    assert!(has_instance(node, "first"));
 }
 
 #[test]

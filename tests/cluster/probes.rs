@@ -243,26 +243,6 @@ fn baseline_comes_from_whichever_enabled_port_accepts() {
 }
 
 #[test]
-fn last_instance_is_held_until_its_port_refuses() {
-    for lease_holds in ["true", "false"] {
-        let cluster =
-            Cluster::start_with(1, &["--probe-networks", PROBED_ADDRESS, "--lease-holds", lease_holds]);
-        let addr = cluster.addrs()[0];
-        let mut service = Service::start("ORDERS", "a", addr);
-        wait_for_baselines(&cluster, 1);
-        service.document.clone().lease_secs(3).register().expect_eventually(addr, 204);
-        if lease_holds == "true" {
-            until("the hold is listed", || {
-                let holds = run_ok(&["get", "holds", "--urls", &format!("http://{addr}")]);
-                if holds.contains("lack of another UP instance") { Ok(()) } else { Err(holds) }
-            });
-            service.close_port();
-        }
-        service.document.read().expect_eventually(addr, 404);
-    }
-}
-
-#[test]
 fn instances_stay_without_full_evidence() {
     let cluster = Cluster::start_with(1, &["--probe-networks", PROBED_ADDRESS]);
     let addr = cluster.addrs()[0];

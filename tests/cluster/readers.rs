@@ -115,24 +115,6 @@ fn every_node_lists_lagging_readers() {
 }
 
 #[test]
-fn unresponsive_node_is_reported() {
-    let mut cluster = Cluster::start(3);
-    cluster.wait_converged();
-    let addrs = cluster.addrs();
-    // Nodes exchange their readers' maximum poll interval every five seconds.
-    let mut cookie = String::new();
-    for _ in 0..8 {
-        cookie = fetch(addrs[2], &cookie);
-        std::thread::sleep(Duration::from_secs(1));
-    }
-    cluster.nodes[2].kill();
-    let response = Request::get("/api/readers").expect(addrs[0]).value();
-    let unresponsive = &response["unanswered"][0];
-    assert_eq!(unresponsive["node_id"], 3, "{response}");
-    assert!(unresponsive["longest_interval_ms"].as_u64() >= Some(1000), "{response}");
-}
-
-#[test]
 fn readers_can_be_filtered_by_application() {
     let cluster = Cluster::start(1);
     let addr = cluster.addrs()[0];
@@ -285,87 +267,4 @@ fn long_poll_is_held_even_if_the_client_never_makes_the_full_fetch_that_it_owes(
         assert!(clients[4].get("hold-300ms/apps/delta", addr).text().contains("UNKNOWN_0_"));
         assert!(started_at.elapsed() >= Duration::from_millis(300));
     }
-}
-
-#[test]
-fn client_that_returns_with_an_old_cookie_makes_a_full_fetch_only_after_a_fault() {
-    let mut cluster = Cluster::start(3);
-    let addr = cluster.addrs()[cluster.leader()];
-    let follower = cluster.follower();
-    register(addr);
-    let mut client = JarClient::new("test");
-    let mut is_forced_after = |absence: Duration| {
-        for page in ["apps", "apps/delta", "apps/delta", "apps/delta"] {
-            std::thread::sleep(Duration::from_millis(300));
-            client.get(page, addr);
-        }
-        std::thread::sleep(absence);
-        client.get("apps/delta", addr).text().contains("UNKNOWN_0_")
-    };
-    let absence = Duration::from_secs(4);
-    until("the start of the nodes is over", || {
-        if is_forced_after(absence) { Err("forced".to_owned()) } else { Ok(()) }
-    });
-
-    cluster.nodes[follower].kill();
-    until("the node has noticed the fault", || {
-        if is_forced_after(absence) { Ok(()) } else { Err("not forced".to_owned()) }
-    });
-    assert!(!is_forced_after(Duration::ZERO));
-}
-
-#[test]
-fn full_fetch_is_forced_again_only_if_the_next_poll_is_missed() {
-    let cluster = Cluster::start(1);
-    let addr = cluster.addrs()[0];
-    register(addr);
-    let mut client = JarClient::new("test");
-    let mut is_forced_after = |pages: &[&str], absence_secs: u64| {
-        for page in pages {
-            std::thread::sleep(Duration::from_millis(300));
-            client.get(page, addr);
-        }
-        std::thread::sleep(Duration::from_secs(absence_secs));
-        client.get("apps/delta", addr).text().contains("UNKNOWN_0_")
-    };
-    assert!(
-        !is_forced_after(&["apps", "apps/delta", "apps/delta", "apps/delta"], 4),
-        "no full fetch was at risk"
-    );
-    assert!(is_forced_after(&["apps"], 4), "an earlier absence must not hide this one");
-    assert!(!is_forced_after(&["apps"], 1));
-}
-
-#[test]
-fn reader_that_picks_a_node_for_each_fetch_is_judged_by_all_of_them() {
-    let mut cluster = Cluster::start(3);
-    let addrs = cluster.addrs();
-    let instance = register(addrs[0]);
-    cluster.wait_converged();
-    let mut nodes = addrs.iter().cycle();
-    let mut fetch_at_next_node = || {
-        let request = Request::get("/eureka/apps").header("User-Agent", "gateway");
-        request.expect(*nodes.next().unwrap())
-    };
-    let callers = |query: &str| readers(addrs[0], &format!("?callers_of=ORDERS{query}"));
-    let start = Instant::now();
-    // The reader expires if a write and a query take two intervals.
-    let interval = Duration::from_secs(2);
-    for round in 0..6 {
-        std::thread::sleep((start + interval * round).saturating_duration_since(Instant::now()));
-        fetch_at_next_node();
-    }
-    assert!(readers(addrs[0], "").is_empty(), "no node has seen enough fetches");
-    assert_eq!(callers("").len(), 1);
-
-    Request::put(&format!("{}/status?value=OUT_OF_SERVICE", instance.path()))
-        .expect_eventually(addrs[0], 200);
-    let behind = format!("&behind={}", cluster.wait_converged()[0].applied_index.expect("applied index"));
-    assert_eq!(callers(&behind).len(), 1);
-    std::thread::sleep((start + interval * 6).saturating_duration_since(Instant::now()));
-    fetch_at_next_node();
-    until("the reader is not behind", || match callers(&behind) {
-        behind if behind.is_empty() => Ok(()),
-        behind => Err(format!("{behind:?}")),
-    });
 }

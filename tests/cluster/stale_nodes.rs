@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use domain::base::Message;
 use domain::base::iana::Rcode;
-use rs_registry_testkit::{Cluster, Document, Request, Timers, applications, free_addr, run_ok, until};
+use rs_registry_testkit::{Cluster, Document, Request, applications, free_addr, run_ok, until};
 
 use super::data_loss::register;
 use super::dns;
@@ -100,22 +100,4 @@ fn node_with_a_full_disk_serves_only_while_no_peer_has_a_leader() {
     Request::get("/eureka/apps").expect_eventually(full, 200);
     assert!(applications(full)["DEMO"].contains_key("first"));
     assert_eq!(dns_rcode(dns_addr), Rcode::NOERROR);
-}
-
-/// Frozen nodes delay each poll, so the survivors' last reports of the old leader arrive late.
-#[test]
-fn survivors_of_an_election_and_a_quorum_loss_serve_every_fetch() {
-    for timers in [Timers::Production, Timers::Generous] {
-        let mut cluster =
-            Cluster::start_prepared(5, |specs| specs.iter_mut().for_each(|spec| spec.timers = timers));
-        register(&cluster.nodes[0], "first");
-        let leader = cluster.leader();
-        let order = [0, 1, 2, 3, 4].map(|offset| (leader + offset) % 5);
-        let addrs = order.map(|index| cluster.nodes[index].spec.http);
-        cluster.nodes[order[0]].pause();
-        assert_fetches(&addrs[1..], 200, Duration::from_secs(4));
-        cluster.nodes[order[1]].pause();
-        cluster.nodes[order[2]].pause();
-        assert_fetches(&addrs[3..], 200, Duration::from_secs(12));
-    }
 }

@@ -128,6 +128,30 @@ pub struct SimResponse {
     pub body: Bytes,
 }
 
+impl SimResponse {
+    pub fn text(&self) -> &str {
+        str::from_utf8(&self.body).expect("a text body")
+    }
+
+    pub fn value(&self) -> serde_json::Value {
+        serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error} in {self:?}"))
+    }
+
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.headers.get(name).map(|value| value.to_str().expect("a text header"))
+    }
+
+    /// The cookie that it sets, as a client sends it back.
+    pub fn cookie(&self) -> Option<&str> {
+        self.header("set-cookie")?.split(';').next()
+    }
+
+    /// Whether it is a delta whose hash no cache can match.
+    pub fn forces_full_fetch(&self) -> bool {
+        self.text().contains("UNKNOWN_0_")
+    }
+}
+
 /// A client connection as seen by the node's kernel.
 #[derive(Debug, Default)]
 pub struct SimSocket(AtomicBool);
@@ -323,6 +347,11 @@ impl SimHost {
 
     pub fn purged_index(&self) -> u64 {
         self.status().map_or(0, |status| status.purged_index)
+    }
+
+    /// The configuration of the next start.
+    pub fn config_mut(&mut self) -> &mut Config {
+        &mut self.config
     }
 
     /// Sets `initial_cluster` for the next start.
@@ -633,7 +662,7 @@ impl SimHost {
     }
 }
 
-fn initial_cluster(nodes: &[NodeId]) -> String {
+pub fn initial_cluster(nodes: &[NodeId]) -> String {
     let member = |id: &NodeId| format!("{}={}", id_in_cluster(*id), peer_addr(*id));
     nodes.iter().map(member).collect::<Vec<_>>().join(",")
 }

@@ -2,6 +2,7 @@
 //! stay listed, and what must leave.
 
 use rs_registry_core::registry::Registry;
+use rs_registry_testkit::{Document, Request};
 use serde_json::{Value, json};
 
 use super::host::CpuAllocation;
@@ -349,6 +350,21 @@ mod probes {
     }
 
     #[test]
+    fn last_instance_is_held_until_its_port_refuses() {
+        for (lease_holds, held) in [("true", 1), ("false", 0)] {
+            let mut cluster = ScriptedCluster::start(1, &[PROBES, ("lease_holds", lease_holds)]);
+            cluster.deploy("ORDERS", 1, 1);
+            cluster.silence("ORDERS", 0..1, Accepting);
+            cluster.run_secs(LEASE_SECS + SLACK_SECS);
+            assert_eq!(cluster.listed("ORDERS"), held);
+            assert_eq!(cluster.get_text("/api/holds").matches("lack of another UP instance").count(), held);
+            cluster.silence("ORDERS", 0..1, Refusing);
+            cluster.run_secs(INTERVAL_SECS + SLACK_SECS);
+            assert_eq!(cluster.with_registry(Registry::instance_count), 0);
+        }
+    }
+
+    #[test]
     fn instance_without_a_baseline_keeps_its_hold() {
         let mut cluster = ScriptedCluster::start(3, &[PROBES]);
         cluster.deploy("ORDERS", 1, 3);
@@ -505,4 +521,28 @@ fn describe_predicts_the_holds_of_a_healthy_only_instance() {
         cluster.freeze(3);
         cluster.run_secs(SLACK_SECS);
     }
+}
+
+#[test]
+fn double_leases_doubles_only_renewed_leases() {
+    let mut cluster = ScriptedCluster::start(1, &[("double_leases", "true")]);
+    let [renewed, registered] = ["renewed", "registered"].map(|id| Document::new("ORDERS", id).lease_secs(6));
+    cluster.expect(1, &renewed.register(), 204);
+    cluster.expect(1, &renewed.renew(), 200);
+    cluster.expect(1, &registered.register(), 204);
+    cluster.run_secs(5);
+    assert_eq!(cluster.listed("ORDERS"), 2);
+    cluster.run_secs(2);
+    assert_eq!(cluster.status(1, &registered), None);
+    assert!(cluster.status(1, &renewed).is_some());
+
+    let detail = cluster.get("/api/instances/ORDERS/renewed");
+    assert_eq!(detail["lease"]["effective_duration_ms"], 12_000, "{detail}");
+    let snapshot = cluster.get("/api/watch");
+    assert_eq!(snapshot["events"][0]["instance"]["lease"]["effective_duration_ms"], 12_000, "{snapshot}");
+    cluster.expect(1, &Request::put("/eureka/apps/ORDERS/renewed/metadata?a=b"), 200);
+    let change = cluster.get(&format!("/api/watch?position={}", snapshot["position"].as_str().unwrap()));
+    assert_eq!(change["events"][0]["instance"]["lease"]["effective_duration_ms"], 12_000, "{change}");
+    // As in Eureka, the change has renewed the lease.
+    assert_shrinks_after(&mut cluster, 12, "ORDERS", 1, 0);
 }

@@ -6,7 +6,7 @@
 //! most one leader, and all nodes have the same state. [`lease_model`] checks self-preservation,
 //! [`path_model`] the other holds, [`probe_model`] probes, [`staleness_model`] the staleness that nodes report, and
 //! [`caller_model`] what Spring clients experience. [`fault_kinds`] lists the faults, and [`scenario`] the clusters.
-//! [`lease_scripts`] has an example of each lease rule, and [`distant_nodes`] tests long round trips.
+//! [`lease_scripts`] has an example of each lease rule, and the other users of [`scripted_cluster`] of the other timed rules.
 //!
 //! Run it with `tests/sim/run.sh`, which makes an optimized, deterministic build:
 //! - `SIM_SEEDS=1000` sets the number of seeds, or `SIM_HOURS=100` the total simulated time.
@@ -14,8 +14,9 @@
 //! - `SEED=7` runs one seed and prints its full trace.
 //! - `SIM_ROUND_TRIP_MS=200` puts the nodes of every seed this far apart.
 //! - `FAULTS=usual,empty_disk` selects the fault groups.
-//! - `SIM_MUTATIONS=false` runs the scripts of the mutation tests without their bugs.
 
+mod admission;
+mod alerts;
 mod allocations;
 mod availability;
 mod bug_injection;
@@ -26,6 +27,7 @@ mod committed;
 mod corruption;
 mod disk;
 mod distant_nodes;
+mod drains;
 mod fault_effects;
 mod fault_kinds;
 mod faults;
@@ -40,10 +42,14 @@ mod lease_scripts;
 mod mutations;
 mod network;
 mod path_model;
+mod poller;
 mod probe_model;
 mod provisional_limit;
+mod quorum_loss;
+mod readers;
 mod scenario;
 mod scripted_cluster;
+mod scripted_requests;
 mod spring_client;
 mod staleness_model;
 mod sticky_client;

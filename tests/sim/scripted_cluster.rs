@@ -16,6 +16,7 @@ use tokio::sync::oneshot::{self, Receiver};
 use super::bug_injection::BugInjection;
 use super::host::{CpuAllocation, DirectClient, SimHost, SimResponse};
 use super::network::{NodeId, SimNetwork};
+use super::poller::Poller;
 use super::probe_model::{NETWORK, PortState};
 
 pub const INTERVAL_SECS: u64 = 5;
@@ -52,6 +53,7 @@ pub struct ScriptedCluster {
     network: SimNetwork,
     hosts: Vec<SimHost>,
     services: Vec<Service>,
+    pollers: Vec<Poller>,
 }
 
 impl ScriptedCluster {
@@ -69,6 +71,18 @@ impl ScriptedCluster {
         seed: u64,
         settings: &[(&'static str, &str)],
     ) -> Self {
+        let mut cluster = Self::configure(size, round_trip_ms, seed, settings);
+        cluster.hosts.iter_mut().for_each(SimHost::start);
+        cluster.run_secs(5);
+        cluster
+    }
+
+    /// A new cluster whose nodes have not been started.
+    pub fn stopped(size: NodeId) -> Self {
+        Self::configure(size, 0, 1, &[])
+    }
+
+    fn configure(size: NodeId, round_trip_ms: u64, seed: u64, settings: &[(&'static str, &str)]) -> Self {
         simulate(seed);
         let mut settings: Vec<_> = settings.iter().map(|(key, value)| (*key, (*value).to_owned())).collect();
         settings.push(("self_preservation_longest_hold_ms", (HOLD_SECS * 1000).to_string()));
@@ -79,10 +93,21 @@ impl ScriptedCluster {
             .iter()
             .map(|id| SimHost::new(*id, &nodes, &network, *id * seed, BugInjection::None, &settings))
             .collect();
-        let mut cluster = Self { now_ms: 0, network, hosts, services: Vec::new() };
-        cluster.hosts.iter_mut().for_each(SimHost::start);
-        cluster.run_secs(5);
-        cluster
+        Self { now_ms: 0, network, hosts, services: Vec::new(), pollers: Vec::new() }
+    }
+
+    pub fn now_ms(&self) -> u64 {
+        self.now_ms
+    }
+
+    /// Returns the index of the poller, which fetches for the first time immediately.
+    pub fn add_poller(&mut self, poller: Poller) -> usize {
+        self.pollers.push(poller);
+        self.pollers.len() - 1
+    }
+
+    pub fn poller(&mut self, index: usize) -> &mut Poller {
+        &mut self.pollers[index]
     }
 
     /// Adds instances to an application, and returns just after a heartbeat of every service.
@@ -252,6 +277,9 @@ impl ScriptedCluster {
         self.now_ms += 1;
         if self.now_ms.is_multiple_of(INTERVAL_SECS * 1000) {
             self.send_heartbeats();
+        }
+        for poller in &mut self.pollers {
+            poller.step(self.now_ms, &self.hosts);
         }
         self.network.deliver(self.now_ms);
         self.hosts.iter_mut().for_each(|host| host.step(self.now_ms));
