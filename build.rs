@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::{env, fs};
 
-/// Allocator options, read at process startup. Embedded, because `tests/Cargo.toml` runs this script in its directory.
+/// Allocator options, read at process startup. Embedded, because `tests/white_box/Cargo.toml` runs this script in its directory.
 const ALLOCATOR_SETTINGS: &str = include_str!("src/allocator_settings.c");
 
 /// Links an object file rather than a static library: the allocator defines a weak symbol of the same name,

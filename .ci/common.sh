@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The environment and the step commands that .ci/run and .ci/full share.
+# The environment and the step commands that .ci/run and .ci/jobs/ share.
 
 ci_dir=$(dirname "${BASH_SOURCE[0]}")
 # shellcheck source=.ci/runner.sh
@@ -7,8 +7,8 @@ ci_dir=$(dirname "${BASH_SOURCE[0]}")
 cd "$ci_dir/.." || exit
 
 # Variables left over from a debugging session must not change what CI tests.
-unset CARGO_TARGET_DIR NODE_BINARY RUSTFLAGS TEST_PROFILE TEST_TIMERS TEST_WORKERS SOAK_SECS CLIENTS SEED FAULTS
-unset "${!SIM_@}" "${!CHAOS_@}" "${!POWER_CUT_@}" "${!EUREKA_TEST_@}" "${!PROPTEST_@}"
+unset CARGO_TARGET_DIR NODE_BINARY RUSTFLAGS TEST_PROFILE TEST_TIMERS TEST_WORKERS SOAK_SECS CLIENTS SPRING_VARIANTS SEED FAULTS
+unset "${!SIM_@}" "${!CHAOS_@}" "${!POWER_CUT_@}" "${!EUREKA_TEST_@}" "${!PROPTEST_@}" "${!NEXTEST_@}"
 # Panic messages include their line even without debug info.
 export CARGO_PROFILE_DEV_DEBUG=false CARGO_TERM_COLOR=never LONG_SEARCHES=1 PATH="$PATH:/usr/sbin"
 # A CI job compiles once. Elsewhere, share the debug build with `cargo test`.
@@ -18,11 +18,7 @@ export CARGO_PROFILE_DEV_DEBUG=false CARGO_TERM_COLOR=never LONG_SEARCHES=1 PATH
 # Every package and feature but the injected faults. Selecting the same ones each time lets Cargo reuse dependencies.
 whole_workspace=(--workspace --features rs-registry-api/openapi)
 
-# The tests of tests/cluster that need the machine to themselves, and have their own steps.
-# shellcheck disable=SC2034 # The scripts that source this file use it.
-separate_cluster_tests=(workers::soak_ quota::memory_limit_ quota::every_route::)
-
-# install_tools [COMMAND=PACKAGE]...: installs the Debian packages that both tiers need, and those given, if missing.
+# install_tools [COMMAND=PACKAGE]...: installs the Debian packages that every job needs, and those given, if missing.
 install_tools() {
     local entry missing=() as_root=()
     for entry in make=make cc=gcc mvn=maven node=nodejs npm=npm strace=strace \
@@ -39,12 +35,7 @@ install_tools() {
     # Installs the toolchain and components of rust-toolchain.toml. Needs no network if they are present.
     ! command -v rustup >/dev/null || rustup toolchain install --no-self-update
     cargo fetch --locked
-}
-
-# Large downloads that no build needs.
-install_test_tools() {
-    install_tools chromium=chromium faketime=faketime
-    tests/deploy/containers/engine.sh --install
+    .ci/tool cargo-nextest
 }
 
 # The cache holds compiled third-party crates only, for checkouts without a target directory. Cargo checks their
@@ -87,11 +78,6 @@ deny() {
     "$cargo_deny" --workspace --locked check licenses bans sources
 }
 
-build_debug() {
-    cargo test --no-run
-    cargo test --no-run -p rs-registry-suites --test cluster --test power_cut --test upgrade
-}
-
 check_rustdoc() {
     RUSTDOCFLAGS="-D warnings" cargo doc "${whole_workspace[@]}" --no-deps --lib
 }
@@ -103,27 +89,13 @@ clippy() {
 
 # The tests that compare the manual, the generated code and the OpenAPI document with their sources.
 source_tests() {
-    cargo test "${whole_workspace[@]}" --test docs --test codegen --test openapi
+    cargo test --no-fail-fast "${whole_workspace[@]}" --test docs --test codegen --test openapi
 }
 
-# system_unit_tests [FILTER...]: the tests in tests/system/main.rs that need no external tools.
-system_unit_tests() {
-    run_tests '' "${optimized_build[@]}" --test system -- "$@"
-}
-
-# with_optimized_server COMMAND...: runs debug builds of tests against the optimized server.
-with_optimized_server() {
-    # Points target/quick/rs-registry at this tier's build; the simulation writes the same path.
-    build_system_tests || return
-    NODE_BINARY=$PWD/target/quick/rs-registry "$@"
-}
-
-# optimized_cluster_tests [LIBTEST_ARG...]: some of the ignored tests generate more load than a debug build can handle.
-optimized_cluster_tests() {
-    # A test has about three servers, and many have leases of a few seconds, so only two run at a time.
-    # The two skipped functions are entry points of subprocesses, not tests.
-    RUST_TEST_THREADS=2 with_optimized_server run_tests '' -p rs-registry-suites --test cluster -- \
-        --skip upgrade::next_version_entry_point --skip run::service_entry_point "$@"
+# run_nextest BINARY [NEXTEST_ARG...]: runs the tests of one binary, including the ignored ones, against this job's server.
+run_nextest() {
+    build_server
+    nextest run --run-ignored all --test "$@"
 }
 
 # with_workers COUNT COMMAND...: gives the test servers this many worker threads instead of four.
@@ -131,24 +103,7 @@ with_workers() {
     TEST_WORKERS=$1 "${@:2}"
 }
 
-# soak SECONDS FILTER: each matching test loads a cluster for this long, with its own number of worker threads.
-soak() {
-    SOAK_SECS=$1 optimized_cluster_tests --ignored --nocapture --test-threads 1 "$2"
-}
-
 # power_cuts LOG_SEEDS NODE_CUTS NODE_SEED [FILTER...]
 power_cuts() {
-    # The skipped function is the entry point of a subprocess, not a test.
-    POWER_CUT_SEEDS=$1 POWER_CUT_NODE_CUTS=$2 POWER_CUT_SEED=$3 run_tests '' -p rs-registry-suites --test power_cut -- \
-        --include-ignored --nocapture --skip log::log_writer_entry_point "${@:4}"
-}
-
-# These are quick, so both tiers run them first and report simple mistakes early.
-declare_static_checks() {
-    step self-test 10m .ci/self-test
-    step fmt 5m cargo fmt --all --check
-    step lint 10m .ci/lint/run
-    # The timeout allows for compiling cargo-deny on a machine without micromamba.
-    step deny 30m deny
-    step features 5m .ci/check-features
+    POWER_CUT_SEEDS=$1 POWER_CUT_NODE_CUTS=$2 POWER_CUT_SEED=$3 run_nextest power_cut "${@:4}"
 }

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# The step runner behind .ci/run and .ci/full. A script sources it, declares its steps, and calls `run_steps "$@"`.
-# .ci/self-test tests it.
+# The step runner behind .ci/run and .ci/jobs/. A script sources it, declares its steps, and calls `run_steps "$@"`.
+# A failed step does not stop the others, so that one run reports every failure. .ci/self-test tests it.
 
 # Resolved now, before the script changes directory: each step runs in a new instance of it.
 runner_script=$(realpath "$0")
@@ -87,7 +87,7 @@ supervise() {
     kill_session "$pid" 2>/dev/null
     rm "$log_dir/$name.pid"
 
-    if [[ $result == ok && -n ${step_runs_tests[$name]} ]] && ! grep -aqE '^test result: ok\. [1-9]' "$log"; then
+    if [[ $result == ok && -n ${step_runs_tests[$name]} ]] && ! grep -aqE '^test result: ok\. [1-9]|^ +Summary .* run: [1-9]' "$log"; then
         result="FAILED: no test ran"
     fi
     # A step that was killed may leave no CPU time, or a message from bash in its place.
@@ -109,18 +109,16 @@ result_of() {
     fi
 }
 
-# Waits for a step's supervisor. Ends the run if the step failed, unless --keep-going was given.
+# Waits for a step's supervisor, and prints the outcome.
 collect() {
-    local name=$1 result
+    local name=$1
     wait "${supervisors[$name]}" || true
     unset "supervisors[$name]"
     if [ -n "${step_in_background[$name]}" ]; then
         echo "=== $name: output"
         cat "$log_dir/$name.log"
     fi
-    result=$(result_of "$name")
-    echo "=== $name: $result"
-    [[ $result == ok* || -n $keep_going ]] || exit 1
+    echo "=== $name: $(result_of "$name")"
 }
 
 collect_all() {
@@ -136,7 +134,22 @@ cpu_model() {
 
 # Prints the start of the first panics in a step's log. Server logs bury them, and a CI service may show only the end.
 print_panics() {
-    grep -a --max-count=5 --after-context=3 "^thread .* panicked at " "$log_dir/$1.log" | cut -c1-400 || true
+    grep -a --max-count=5 --after-context=3 "^ *thread .* panicked at " "$log_dir/$1.log" | cut -c1-400 || true
+}
+
+# Prints the tests that failed or needed a retry, from the output of libtest and the closing list of nextest.
+print_failed_tests() {
+    sed -nE -e 's/^test (.*) \.\.\. FAILED$/FAIL \1/p' \
+        -e '/^ +Summary \[/,$ s/^ *([A-Z][A-Z0-9/+ ]*) \[[^]]*\] (\([^)]*\) )?/\1 /p' "$log_dir/$1.log"
+}
+
+# Prints the seconds that each test of nextest took, with its step, slowest first.
+print_durations() {
+    local name
+    for name in "${selected_steps[@]}"; do
+        [ -e "$log_dir/$name.log" ] || continue
+        sed -nE -e '/^ +Summary \[/q' -e "s/^ *[A-Z][A-Z0-9+ ]* \[ *([0-9.]+)s\] (\([^)]*\) )?/\1 $name /p" "$log_dir/$name.log"
+    done | sort -rn
 }
 
 # The EXIT trap: cancels running steps, records the summary, and exits with 0 only if every selected step passed.
@@ -154,20 +167,20 @@ finish_run() {
             result=$(result_of "$name")
             printf '  %-20s %s\n' "$name" "$result"
             [[ $result == ok* ]] || status=1
+            [ ! -e "$log_dir/$name.log" ] || print_failed_tests "$name" | sed 's/^/    /'
             [[ $result != FAILED* ]] || print_panics "$name" | sed 's/^/    /'
-            [ ! -e "$log_dir/$name.log" ] || sed -n 's/^flaky: /    &/p' "$log_dir/$name.log"
         done
     } >"$log_dir/summary.txt"
+    print_durations >"$log_dir/durations.txt"
     cat "$log_dir/summary.txt"
     exit "$status"
 }
 
-# run_steps [--list | [--keep-going] [--except] [STEP...]]
+# run_steps [--list | [--except] [STEP...]]
 #
 # Runs the named steps, or all of them, in the order of declaration. With --except, runs all but the named steps.
 run_steps() {
     local name except=
-    keep_going=
     case ${1:-} in
         --exec)
             # The elapsed time of a step depends on what runs beside it, so record its CPU time too.
@@ -181,10 +194,6 @@ run_steps() {
                 printf '%-20s %4s  %s\n' "$name" "${step_timeout[$name]}" "${step_command[$name]}"
             done
             exit
-            ;;
-        --keep-going)
-            keep_going=1
-            shift
             ;;
     esac
     if [ "${1:-}" = --except ]; then

@@ -55,18 +55,6 @@ jobs:
           persist-credentials: false
       - run: sudo CONTAINERS_DOCKER_HOST=unix:///var/run/docker.sock tests/deploy/containers/run.sh --whole-dockerfile
 
-  minimum-rust:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 30
-    steps:
-      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
-        with:
-          persist-credentials: false
-      - run: |
-          version=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
-          rustup toolchain install --no-self-update --profile minimal "$version"
-          cargo "+$version" check --locked -p rs-registry
-
   macos:
     strategy:
       fail-fast: false
@@ -90,7 +78,7 @@ jobs:
       - run: cargo build --locked --profile "$CARGO_PROFILE" -p rs-registry
       - run: /bin/bash tests/deploy/install/smoke.sh "$BINARY"
       - run: cargo test --locked
-      - run: cargo test --locked -p rs-registry-suites --test cluster
+      - run: NODE_BINARY=$PWD/$BINARY cargo test --locked -p rs-registry-suites -p rs-registry-white-box --test cluster --test white_box
       - if: inputs.macos-profile
         uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:

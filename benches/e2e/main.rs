@@ -1,4 +1,4 @@
-//! Benchmarks against real three-node clusters: `cargo bench -p rs-registry-suites --bench e2e -- NAME`.
+//! Benchmarks against real three-node clusters: `cargo bench -p rs-registry-white-box --bench e2e -- NAME`.
 //!
 //! [`compare`] measures rs-registry against other servers, [`growth`] measures it at several registry sizes,
 //! and [`scenarios`] measure failures, restarts and long runs. Each documents its environment variables.
@@ -36,7 +36,7 @@ fn main() -> anyhow::Result<()> {
             scenarios::run(name).with_context(|| format!("unknown benchmark {name:?}: use one of {names}"))
         }
         None => anyhow::bail!(
-            "usage: cargo bench -p rs-registry-suites --bench e2e -- NAME, where NAME is one of {names}"
+            "usage: cargo bench -p rs-registry-white-box --bench e2e -- NAME, where NAME is one of {names}"
         ),
     }
 }

@@ -157,7 +157,7 @@ pub fn run_with(argv: impl IntoIterator<Item = OsString>, formats: StorageFormat
 }
 
 /// The definition of the whole command line.
-pub fn command() -> clap::Command {
+fn command() -> clap::Command {
     with_path_parser(Cli::command())
 }
 

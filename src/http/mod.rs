@@ -35,7 +35,6 @@ pub use admin::dashboard::send_dashboard_events;
 pub use middleware::Pipeline;
 pub use middleware::access_control::AccessControl;
 pub use request::{AfterIdle, ConnectedClient, QueryParameters};
-pub use routes::route_table;
 pub use routing::resolve_route;
 pub(crate) use server::LISTEN_BACKLOG;
 pub use server::{PortSecurity, serve};

@@ -2,7 +2,6 @@
 //!
 //! Paths are matched after [normalization](super::path), so `/eureka` stands for all of Eureka's prefixes.
 
-use axum::http::Method;
 use rs_registry_support::metrics::RouteLabel as Label;
 
 use crate::dashboard::ASSETS;
@@ -19,11 +18,6 @@ use crate::http::watch::{drain, watchers};
 
 pub(crate) fn all() -> impl Iterator<Item = Route> {
     [eureka_api(), monitoring(), cluster_api(), registry_api(), alerts_api(), web_ui()].into_iter().flatten()
-}
-
-/// Every method and path, for tests that must cover them all.
-pub fn route_table() -> impl Iterator<Item = (Method, &'static str)> {
-    all().flat_map(|route| route.methods.into_iter().map(move |(method, _)| (method, route.path)))
 }
 
 #[rustfmt::skip]

@@ -195,7 +195,7 @@ fn queued_http2_write_is_dropped_if_it_was_reset_during_a_freeze() {
 }
 
 #[test]
-#[ignore = "slow: .ci/full"]
+#[ignore = "slow"]
 fn abandoned_requests_are_dropped_after_long_freezes() {
     let mut cluster = Cluster::start(3);
     for seconds in [3, 10, 30] {

@@ -15,7 +15,7 @@ const ENTRIES_BETWEEN_KILLS: u64 = 50;
 const LEASE_SECS: u32 = 3_600;
 
 #[test]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow"]
 fn acknowledged_registrations_survive_leader_kills() {
     let mut cluster = Cluster::start(3);
     let addrs = cluster.addrs();

@@ -15,7 +15,7 @@ use serde_json::Value;
 const INSTANCES: usize = 50;
 
 #[test]
-#[ignore = "slow: .ci/full"]
+#[ignore = "slow"]
 fn every_workload_succeeds_and_cleans_up() {
     let cluster = Cluster::start(3);
     let addrs = cluster.addrs();

@@ -55,7 +55,7 @@ fn checked_or_rejected_directory_keeps_its_mode() {
 
 #[cfg(target_os = "linux")]
 #[test]
-#[ignore = "needs root and setpriv: .ci/run"]
+#[ignore = "needs root and setpriv"]
 fn node_starts_in_a_directory_of_another_user_and_protects_the_contents() {
     const NOBODY: u32 = 65_534;
     let mut cluster = Cluster::configure_in(TestDir::temporary(), 1, |_| {});

@@ -80,7 +80,7 @@ fn lost_write_is_reported_in_the_words_that_the_gate_expects() {
     });
     let reports = safety_reports(&output);
     assert!(matches!(reports[..], [report] if report.contains("for lost was acknowledged")), "{output}");
-    let gate = fs::read_to_string(repository_root().join(".ci/flaky.sh")).unwrap();
+    let gate = fs::read_to_string(repository_root().join(".ci/retries.sh")).unwrap();
     assert!(gate.contains(SAFETY_REPORT));
 }
 

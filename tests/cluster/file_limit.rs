@@ -38,7 +38,7 @@ fn log_files(node: &Node) -> usize {
 }
 
 #[test]
-#[ignore = "slow: .ci/full"]
+#[ignore = "slow"]
 fn idle_clients_do_not_exhaust_file_descriptors() {
     let mut cluster = Cluster::start_prepared(3, |specs| {
         specs.iter_mut().for_each(|spec| spec.wrapper = ulimit_wrapper("-n", MAX_OPEN_FILES));

@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 use rs_registry_testkit::{Cluster, Connection, Document, free_addr, run, until};
 use serde_json::json;
 
+/// Its table of commands is generated.
+const CLI_REFERENCE: &str = include_str!("../../docs/reference/cli.md");
 const INSTANCES: usize = 100_000;
 const WRITERS: usize = 50;
 /// They read no registry, or need root.
@@ -100,7 +102,8 @@ fn every_subcommand_works_with_100_000_instances() {
     check(&format!("recover --data-dir {restored} --members 1=127.0.0.1:2 --yes"), "");
 
     covered.extend(EXEMPT_COMMANDS.map(str::to_owned));
-    let all =
-        rs_registry::cli::command().get_subcommands().map(|command| command.get_name().to_owned()).collect();
+    let rows = CLI_REFERENCE.lines().take_while(|line| !line.starts_with("<!-- END GENERATED"));
+    let names = rows.filter_map(|row| row.strip_prefix("| `")?.split(['`', ' ']).next());
+    let all = names.map(str::to_owned).collect();
     assert_eq!(covered, all);
 }

@@ -1,8 +1,8 @@
 //! Integration tests against clusters of real processes on localhost. They check the cluster's guarantees
-//! when nodes are killed, paused, replaced or upgraded, and cover the CLI, metrics, ACLs, TLS and
+//! when nodes are killed, paused or replaced, and cover the CLI, metrics, ACLs, TLS and
 //! replication.
 //!
-//! Run all tests with `cargo test -p rs-registry-suites --test cluster`, or one module with `cargo test -p rs-registry-suites --test cluster drain::`.
+//! Run all tests with `tests/cluster/run.sh`, or one module with `tests/cluster/run.sh drain::`.
 //! A failing test prints the tail of each node's log, and the directory that retains the whole logs and the data.
 
 mod abandoned_writes;
@@ -20,7 +20,6 @@ mod data_dir_access;
 mod data_loss;
 mod deployments;
 mod dev;
-mod divergence;
 mod dns;
 mod drain;
 mod drain_faults;
@@ -69,7 +68,6 @@ mod surface;
 mod systemd;
 mod traces;
 mod two_voters;
-mod upgrade;
 mod url_options;
 mod watch;
 mod webhooks;

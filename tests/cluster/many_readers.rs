@@ -42,7 +42,7 @@ fn toggle_statuses(addr: SocketAddr, documents: &[Document]) -> Vec<Duration> {
 }
 
 #[test]
-#[ignore = "slow: .ci/full"]
+#[ignore = "slow"]
 fn ten_thousand_long_polls_receive_every_change() {
     let mut cluster = Cluster::start(3);
     let addrs = cluster.addrs();

@@ -213,6 +213,6 @@ fn metrics_reference_is_current() {
     if env::var_os("UPDATE_DOCS").is_some() {
         return fs::write(&path, generated).expect("write the metrics reference");
     }
-    let update = "UPDATE_DOCS=1 cargo test -p rs-registry-suites --test cluster metrics_reference";
+    let update = "UPDATE_DOCS=1 tests/cluster/run.sh metrics_reference";
     assert!(page == generated, "{} is stale: {update}", path.display());
 }

@@ -6,7 +6,7 @@ use serde_json::json;
 const ROUNDS: usize = 300;
 
 #[test]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow"]
 fn follower_reads_its_own_writes() {
     let mut cluster = Cluster::start(3);
     let follower = cluster.follower();
@@ -45,7 +45,7 @@ fn linearizable_read_sees_writes_from_other_nodes() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow"]
 fn every_read_can_be_linearizable() {
     let mut cluster = Cluster::start(3);
     let leader = cluster.leader();

@@ -3,51 +3,10 @@
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 
-use rs_registry_testkit::{Cluster, Document, Node, Request, applications, copy_dir, run_err, run_ok, until};
-
-/// A node that misses more than 120 entries needs a snapshot.
-pub const SHORT_LOG: &[&str] = &["--snapshot-entries", "100", "--snapshot-keep-entries", "20"];
-
-pub fn register(node: &Node, app: &str, id: &str) {
-    let document = Document::new(app, id).lease_secs(3600);
-    document.register().expect_eventually(node.spec.http, 204);
-}
-
-/// Writes until `node` has purged every entry that it had before the call.
-pub fn write_past_purge(node: &Node) {
-    let view = || node.view().expect("the node responds");
-    let before = view().last_log_index;
-    let mut written = 0;
-    while view().purged_index <= before {
-        assert!(written < 1000, "the log is not purged");
-        register(node, "FILLER", &format!("filler-{}", written % 20));
-        written += 1;
-    }
-}
-
-pub fn make_leader(cluster: &mut Cluster, index: usize) {
-    while cluster.leader() != index {
-        let spec = &cluster.nodes[index].spec;
-        let (id, url) = (spec.id.to_string(), format!("http://{}", spec.http));
-        until("leadership is transferred", || {
-            let output = rs_registry_testkit::run(&["cluster", "transfer-leader", &id, "--urls", &url]);
-            output.status.success().then_some(()).ok_or_else(|| format!("{output:?}"))
-        });
-    }
-}
-
-pub fn wait_healthy(node: &Node) {
-    run_ok(&["cluster", "wait-healthy", "--urls", &format!("http://{}", node.spec.http)]);
-}
-
-/// Waits until `wait-healthy` fails with `reason`. It must not pass in the meantime.
-pub fn wait_unhealthy(node: &Node, reason: &str) {
-    let url = format!("http://{}", node.spec.http);
-    until(&format!("wait-healthy reports {reason:?}"), || {
-        let error = run_err(&["cluster", "wait-healthy", "--timeout", "1", "--urls", &url]);
-        error.contains(reason).then_some(()).ok_or(error)
-    });
-}
+use rs_registry_testkit::steps::{
+    SHORT_LOG, make_leader, register, wait_healthy, wait_unhealthy, write_past_purge,
+};
+use rs_registry_testkit::{Cluster, Document, Node, Request, applications, copy_dir, until};
 
 /// Writes until no snapshot is in progress or about to start, which would replace an edited one.
 fn write_until_snapshot_is_recent(node: &Node) {

@@ -409,7 +409,7 @@ fn spawn_failure_uses_shell_exit_codes() {
 }
 
 #[test]
-#[ignore = "needs permission to create user and PID namespaces: .ci/run"]
+#[ignore = "needs permission to create user and PID namespaces"]
 fn reaps_orphans_as_pid_1() {
     // The subshell orphans its sleep, which PID 1 inherits.
     let script = "(sleep 0.2 &); sleep 1; grep -l '^State:.Z' /proc/[0-9]*/status | wc -l";

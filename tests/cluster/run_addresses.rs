@@ -75,7 +75,7 @@ impl Sidecar {
 }
 
 #[test]
-#[ignore = "needs ip, and permission to create user and network namespaces: .ci/run"]
+#[ignore = "needs ip, and permission to create user and network namespaces"]
 fn address_is_external_only_if_node_and_service_listen_beyond_loopback() {
     if env::var_os(IN_NAMESPACE_ENV).is_none() {
         let output = Command::new("unshare")

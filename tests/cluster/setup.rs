@@ -117,7 +117,7 @@ impl Workspace {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs several loopback addresses")]
 fn cluster_runs_in_place_through_a_replacement_a_restore_and_a_recovery() {
     let workspace = Workspace::new();
-    let subnet = std::process::id() % 250;
+    let subnet = rs_registry_testkit::own_subnet();
     let [a, b, c, d] = [1, 2, 3, 4].map(|number| format!("127.93.{subnet}.{number}"));
     let cli = |arguments: &str| workspace.ok(&format!(". operator/env; $RS_REGISTRY {arguments}"));
     workspace.ok(&format!("$RS_REGISTRY init {a} {b} {c} --probe-networks 127.93.{subnet}.0/24"));
@@ -180,7 +180,7 @@ fn cluster_runs_in_place_through_a_replacement_a_restore_and_a_recovery() {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs several loopback addresses")]
 fn single_node_grows_to_three_by_the_printed_steps() {
     let workspace = Workspace::new();
-    let subnet = std::process::id() % 250;
+    let subnet = rs_registry_testkit::own_subnet();
     let [a, b, c] = [1, 2, 3].map(|number| format!("127.94.{subnet}.{number}"));
     workspace.ok(&format!("$RS_REGISTRY init {a} --probe-networks none"));
     let single = workspace.serve(&a);

@@ -104,7 +104,7 @@ const WRITERS: usize = 6;
 
 /// A follower freezes, like a paused VM, while the leader purges its log.
 #[test]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow"]
 fn follower_frozen_during_log_purge_catches_up() {
     let mut cluster = Cluster::start_with(3, &["--snapshot-entries", "100", "--snapshot-keep-entries", "0"]);
     let leader = cluster.leader();

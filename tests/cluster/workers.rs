@@ -83,19 +83,19 @@ fn soak(threads: usize) {
 }
 
 #[test]
-#[ignore = "fills the cores: .ci/run"]
+#[ignore = "fills the cores"]
 fn soak_with_2_workers() {
     soak(2);
 }
 
 #[test]
-#[ignore = "fills the cores: .ci/run"]
+#[ignore = "fills the cores"]
 fn soak_with_4_workers() {
     soak(4);
 }
 
 #[test]
-#[ignore = "fills the cores: .ci/run"]
+#[ignore = "fills the cores"]
 fn soak_with_32_workers() {
     soak(32);
 }

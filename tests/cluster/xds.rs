@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use self::message::aggregated_discovery_service_client::AggregatedDiscoveryServiceClient;
+use self::message::{ClusterLoadAssignment, DiscoveryRequest, DiscoveryResponse, Node};
 use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
 use hyper_util::rt::TokioIo;
 use prost::Message;
-use rs_registry::xds::message::aggregated_discovery_service_client::AggregatedDiscoveryServiceClient;
-use rs_registry::xds::message::{ClusterLoadAssignment, DiscoveryRequest, DiscoveryResponse, Node};
 use rs_registry_testkit::{Cluster, Document, until};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
@@ -24,6 +24,10 @@ use tonic::{Code, Request, Status, Streaming};
 use tower::service_fn;
 
 use super::drain::drain;
+
+#[expect(dead_code, reason = "the tests use only the endpoint messages and the client")]
+#[path = "../../src/xds/message.rs"]
+mod message;
 
 const ENDPOINTS_TYPE_URL: &str = "type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment";
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);

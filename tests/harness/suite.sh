@@ -1,13 +1,30 @@
 # shellcheck shell=bash
 # Shared by the suites' run.sh scripts and by CI. Source it with the repository root as the working directory.
 
+# Every suite selects the same packages, so that Cargo reuses their dependencies. It compiles only the requested tests.
+# TEST_PROFILE and TEST_FEATURES let a caller reuse a build it already has.
+test_profile=${TEST_PROFILE:-quick}
+suite_build=(-p rs-registry-suites -p rs-registry-white-box -p rs-registry-workspace-hack --features "${TEST_FEATURES:-}")
 # Lets the simulation seed Tokio's scheduler. Changing it recompiles every dependency, so all optimized test builds have
 # it, and debug builds do not.
 seeded_scheduler=(--config 'target."cfg(all())".rustflags=["--cfg", "tokio_unstable"]')
+[ "$test_profile" = dev ] || suite_build+=("${seeded_scheduler[@]}")
+optimized_build=("${suite_build[@]}" --profile "$test_profile")
 
-# Cargo arguments for optimized test builds. TEST_PROFILE and TEST_FEATURES let a caller reuse a build it already has.
-optimized_build=(-p rs-registry-suites --profile "${TEST_PROFILE:-quick}" --features "${TEST_FEATURES:-}")
-[ "${TEST_PROFILE:-}" = dev ] || optimized_build+=("${seeded_scheduler[@]}")
+# Builds the server and exports its path as NODE_BINARY, unless that already names one.
+build_server() {
+    [ -z "${NODE_BINARY:-}" ] || return 0
+    cargo build "${optimized_build[@]}" --bin rs-registry || return
+    NODE_BINARY=$(cd "${CARGO_TARGET_DIR:-target}/${test_profile/#dev/debug}" && pwd)/rs-registry
+    export NODE_BINARY
+}
+
+# nextest run|list [NEXTEST_ARG...]: .config/nextest.toml has the groups, timeouts and retries.
+nextest() {
+    local program
+    program=$(.ci/tool cargo-nextest) || return
+    "$program" nextest "$1" "${suite_build[@]}" --cargo-profile "$test_profile" "${@:2}"
+}
 
 # run_tests PREFIX CARGO_ARG... -- [FILTER | LIBTEST_OPTION]...
 #
@@ -55,7 +72,7 @@ run_tests() {
 }
 
 build_system_tests() {
-    cargo test "${optimized_build[@]}" --test system --no-run
+    build_server && cargo test "${optimized_build[@]}" --test system --no-run
 }
 
 # run_suite SUITE [FILTER | LIBTEST_OPTION]...: runs one module of tests/system/main.rs, including its ignored tests.
@@ -63,18 +80,23 @@ build_system_tests() {
 run_suite() {
     local suite=$1
     shift
+    build_server || return
     TEST_TIMERS=production run_tests "$suite::" "${optimized_build[@]}" --test system -- --include-ignored --nocapture "$@"
 }
 
-# Like run_suite, in new network and mount namespaces. Non-root users also get a user namespace.
-run_isolated_suite() {
+# isolated COMMAND...: runs a program or a function of this file in new network and mount namespaces. Non-root users also
+# get a user namespace. Build first: there is no network.
+isolated() {
     local unshare=(unshare --net --mount)
     [ "$(id -u)" -eq 0 ] || unshare+=(--user --map-root-user)
-    build_system_tests || return
     # `ip netns` registers namespaces under /run, so that is private too.
     CARGO_NET_OFFLINE=true PATH="$PATH:/usr/sbin" "${unshare[@]}" bash -ec '
         mount -t tmpfs tmpfs /run
         ip link set lo up
         . tests/harness/suite.sh
-        run_suite "$@"' bash "$@"
+        "$@"' bash "$@"
+}
+
+run_isolated_suite() {
+    build_system_tests && isolated run_suite "$@"
 }

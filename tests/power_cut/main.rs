@@ -5,7 +5,7 @@
 //! position, then derive what a power cut could leave: unsynced data may be lost, intact, truncated, or
 //! present in only some sectors.
 //!
-//! Run with `cargo test -p rs-registry-suites --test power_cut -- --ignored`. `POWER_CUT_SEEDS` and `POWER_CUT_NODE_CUTS` set the
+//! Run with `cargo test -p rs-registry-white-box --test power_cut -- --ignored`. `POWER_CUT_SEEDS` and `POWER_CUT_NODE_CUTS` set the
 //! number of log seeds and of node crash points.
 
 mod disk;
@@ -32,7 +32,7 @@ const DEFAULT_NODE_CRASH_POINTS: u64 = 40;
 const THREADS: usize = 2;
 
 #[test]
-#[ignore = "takes minutes: cargo test -p rs-registry-suites --test power_cut -- --ignored"]
+#[ignore = "takes minutes: cargo test -p rs-registry-white-box --test power_cut -- --ignored"]
 fn log_retains_acknowledged_writes_after_any_power_cut() {
     require_strace();
     let seeds = env_value::<u64>("POWER_CUT_SEEDS").unwrap_or(DEFAULT_SEEDS);
@@ -51,7 +51,7 @@ fn log_retains_acknowledged_writes_after_any_power_cut() {
 }
 
 #[test]
-#[ignore = "takes minutes: cargo test -p rs-registry-suites --test power_cut -- --ignored"]
+#[ignore = "takes minutes: cargo test -p rs-registry-white-box --test power_cut -- --ignored"]
 fn node_retains_acknowledged_writes_after_any_power_cut() {
     require_strace();
     let recording = node::NodeRecording::capture();
@@ -66,7 +66,7 @@ fn node_retains_acknowledged_writes_after_any_power_cut() {
 
 /// Validates the test itself: it must fail when syncs are removed from the trace.
 #[test]
-#[ignore = "takes minutes: cargo test -p rs-registry-suites --test power_cut -- --ignored"]
+#[ignore = "takes minutes: cargo test -p rs-registry-white-box --test power_cut -- --ignored"]
 fn missing_syncs_are_detected() {
     require_strace();
     type TraceMutation = fn(&mut LogRecording);

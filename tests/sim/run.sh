@@ -5,6 +5,7 @@
 # SIM_FIRST_SEED=K starts at seed K instead of 1. With --no-run it is only built.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+TEST_FEATURES=injected-bugs
 . tests/harness/suite.sh
 
 # Only with tokio_unstable can a seed determine the order in which Tokio wakes tasks. Releases are built without it and
@@ -13,7 +14,8 @@ cd "$(dirname "$0")/../.."
 [ -z "${RUSTFLAGS+set}" ] || export RUSTFLAGS="$RUSTFLAGS --cfg tokio_unstable"
 export SIM_SEEDS="${SIM_SEEDS:-100}"
 # The target directory is shared with the other suites, so that dependencies are compiled once.
-build=(-p rs-registry-suites --profile "${TEST_PROFILE:-quick}" --features injected-bugs "${seeded_scheduler[@]}" --test sim)
+build=("${optimized_build[@]}" --test sim)
+[ "$test_profile" != dev ] || build+=("${seeded_scheduler[@]}")
 [ "${1:-}" != --no-run ] || exec cargo test "${build[@]}" --no-run
 [ -z "${SEED:-}" ] || set -- invariants_hold_under_faults "$@"
 run_tests "" "${build[@]}" -- --nocapture "$@"

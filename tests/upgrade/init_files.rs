@@ -24,7 +24,7 @@ fn run_script(dir: &Path, binary: &str, script: &str) -> String {
 fn cluster_from_the_released_init_upgrades_without_drift() {
     let test_dir = TestDir::temporary();
     let dir = test_dir.path();
-    let subnet = std::process::id() % 250;
+    let subnet = rs_registry_testkit::own_subnet();
     let hosts = [1, 2, 3].map(|number| format!("127.94.{subnet}.{number}"));
     let serve = |binary: &str, host: &str| {
         let mut command = Command::new(binary);

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
 # Runs tests/upgrade against the previous release, which is built once and then cached.
 #
-# Usage: tests/upgrade/run.sh [--no-run | --print-binary | MODULE::FILTER...]
+# Usage: tests/upgrade/run.sh [--no-run | --print-binary | --record | MODULE::FILTER...]
 #   --no-run        Only build the release and the tests.
 #   --print-binary  Only build the release, and print its path.
+#   --record        Record the release's data as $RELEASE.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . tests/harness/suite.sh
@@ -13,9 +14,9 @@ binary="${XDG_CACHE_HOME:-$HOME/.cache}/rs-registry/releases/$release/rs-registr
 
 for argument in "$@"; do
     case "$argument" in
-    --no-run | --print-binary | [a-z]*::*) ;;
+    --no-run | --print-binary | --record | [a-z]*::*) ;;
     *)
-        echo "invalid argument \"$argument\"; usage: $0 [--no-run | --print-binary | MODULE::FILTER...]" >&2
+        echo "invalid argument \"$argument\"; usage: $0 [--no-run | --print-binary | --record | MODULE::FILTER...]" >&2
         exit 2
         ;;
     esac
@@ -49,9 +50,14 @@ if [ "${1:-}" = --print-binary ]; then
     exit
 fi
 
-cargo test -p rs-registry-suites --test upgrade --no-run
+build_server
+cargo test "${optimized_build[@]}" --test upgrade --no-run
 [ "${1:-}" != --no-run ] || exit 0
 
+if [ "${1:-}" = --record ]; then
+    set -- recording::
+else
+    set -- --skip recording:: "$@"
+fi
 TEST_TIMERS=production RELEASED_BINARY="$binary" \
-    run_tests "" -p rs-registry-suites --test upgrade -- --include-ignored --nocapture --test-threads=1 \
-    --skip recording:: "$@"
+    run_tests "" "${optimized_build[@]}" --test upgrade -- --include-ignored --nocapture --test-threads=1 "$@"

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 
 use crate::http::Credentials;
 use crate::node::{ClusterView, Node, NodeBinary, NodeSpec, Timers, worker_threads};
-use crate::process::{free_addr, free_addr_at, raise_file_limit, until};
+use crate::ports::{free_addr, free_addr_at};
+use crate::process::{raise_file_limit, until};
 use crate::safety;
 use crate::test_dir::TestDir;
 

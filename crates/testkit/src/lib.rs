@@ -21,10 +21,12 @@ mod liveness;
 pub mod night;
 mod node;
 pub mod normalize;
+mod ports;
 mod probes;
 mod process;
 mod registry;
 mod safety;
+pub mod steps;
 pub mod test_ca;
 mod test_dir;
 pub mod test_issuer;
@@ -39,10 +41,11 @@ pub use http2::{Frame, FrameConnection};
 pub use node::{
     ClusterView, Node, NodeBinary, NodeSpec, RELEASED, SERVER, ServerProcess, Timers, worker_threads,
 };
+pub use ports::{free_addr, free_addr_at, is_free, nextest_slot, own_subnet};
 pub use probes::unconfined_probe_networks;
 pub use process::{
-    ChildProcess, StopOnDrop, cpu_time, env_value, free_addr, free_addr_at, is_free, peak_resident_kib,
-    repository_root, resident_kib, run, run_err, run_ok, status_kib, until, until_within, wait_for_loopback,
+    ChildProcess, StopOnDrop, cpu_time, env_value, peak_resident_kib, repository_root, resident_kib, run,
+    run_err, run_ok, status_kib, until, until_within, wait_for_loopback,
 };
 pub use registry::{Applications, Document, MetricSamples, applications};
 pub use test_dir::{TestDir, copy_dir};

@@ -22,9 +22,11 @@ use crate::process::{
 };
 use crate::safety::{self, ServerUnderTest};
 
-/// Path of the server binary: the one built with the tests, unless `NODE_BINARY` overrides it.
-pub static SERVER: LazyLock<String> =
-    LazyLock::new(|| env::var("NODE_BINARY").unwrap_or_else(|_| crate::process::server_binary()));
+/// Path of the server binary: `NODE_BINARY`, or else the one that Cargo built for this test. Any other could be stale.
+pub static SERVER: LazyLock<String> = LazyLock::new(|| {
+    let path = env::var("NODE_BINARY").or_else(|_| env::var("CARGO_BIN_EXE_rs-registry"));
+    path.expect("no server was built for this test; use the suite's run.sh, or set NODE_BINARY")
+});
 /// Path of the [`NodeBinary::Released`] binary.
 pub static RELEASED: LazyLock<String> =
     LazyLock::new(|| env::var("RELEASED_BINARY").expect("tests/upgrade/run.sh sets RELEASED_BINARY"));
@@ -42,8 +44,8 @@ pub enum NodeBinary {
     Current,
     /// The previous release, which `tests/upgrade/run.sh` builds.
     Released,
-    /// A stand-in for a future version with a newer storage format. This is the `tests/cluster` executable
-    /// running `upgrade::next_version_entry_point`, which reads its command line from `NEXT_VERSION_ARGS`.
+    /// A stand-in for a future version with a newer storage format. This is the `tests/white_box` executable
+    /// running `next_version::next_version_entry_point`, which reads its command line from `NEXT_VERSION_ARGS`.
     Next,
 }
 
@@ -129,7 +131,7 @@ impl NodeSpec {
                 let argv: Vec<String> = [SERVER.clone()].into_iter().chain(self.arguments()).collect();
                 let mut command = Command::new(test_exe);
                 command
-                    .args(["--exact", "upgrade::next_version_entry_point", "--ignored", "--nocapture"])
+                    .args(["--exact", "next_version::next_version_entry_point", "--ignored", "--nocapture"])
                     .env("NEXT_VERSION_ARGS", Value::from(argv).to_string());
                 command
             }

@@ -1,18 +1,17 @@
-//! Processes and their environment: running commands, resource usage, free ports and polling.
+//! Processes and their environment: running commands, resource usage and polling.
 
 use std::ffi::OsStr;
 use std::fmt::Debug;
 use std::fs::File;
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::str::FromStr;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use std::{env, fs, io, process, thread};
+use std::{env, fs, io, thread};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tokio::net::TcpSocket;
 
 use crate::http::Request;
 use crate::node::SERVER;
@@ -62,27 +61,14 @@ pub(crate) fn raise_file_limit() {
     }
 }
 
-/// Returns `target/PROFILE`, whose `build` directory holds the test executable.
-fn profile_dir() -> PathBuf {
-    let executable = env::current_exe().expect("cannot locate the test executable");
-    executable
-        .ancestors()
-        .nth(5)
-        .expect("the test executable is in target/PROFILE/build/PACKAGE/HASH/out")
-        .to_owned()
-}
-
 pub(crate) fn target_dir() -> PathBuf {
-    profile_dir().parent().expect("the profile directory is in the target directory").to_owned()
+    let executable = env::current_exe().expect("cannot locate the test executable");
+    let target = executable.ancestors().nth(6);
+    target.expect("the test executable is in target/PROFILE/build/PACKAGE/HASH/out").to_owned()
 }
 
 pub fn repository_root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("this crate is in crates/testkit")
-}
-
-/// The server binary that Cargo built along with the test.
-pub(crate) fn server_binary() -> String {
-    profile_dir().join("rs-registry").to_string_lossy().into_owned()
 }
 
 /// Runs a command that must succeed and returns its stdout.
@@ -108,45 +94,6 @@ pub fn run(arguments: &[impl AsRef<OsStr>]) -> Output {
     command.args(arguments);
     assert_probes_are_confined(&command);
     command.output().expect("run command")
-}
-
-/// Stay below the ephemeral port range, or an outgoing connection could take a node's port while it restarts.
-const FIRST_PORT: u32 = 20_000;
-const PORT_COUNT: u32 = 12_000;
-
-static NEXT_OFFSET: AtomicU32 = AtomicU32::new(0);
-
-/// Returns an unused address. No other call in this process returns the same one.
-pub fn free_addr() -> SocketAddr {
-    free_addr_at(Ipv4Addr::LOCALHOST)
-}
-
-/// Like [`free_addr`], on another loopback address. Only Linux has more than 127.0.0.1 by default.
-pub fn free_addr_at(host: Ipv4Addr) -> SocketAddr {
-    let start = process::id().wrapping_mul(97) % PORT_COUNT;
-    for _ in 0..PORT_COUNT {
-        let offset = (start + NEXT_OFFSET.fetch_add(1, Ordering::Relaxed)) % PORT_COUNT;
-        let port = u16::try_from(FIRST_PORT + offset).expect("port is below 32,000");
-        let addr = SocketAddr::from((host, port));
-        if is_free(addr) {
-            return addr;
-        }
-    }
-    panic!("no free port between {FIRST_PORT} and {}", FIRST_PORT + PORT_COUNT);
-}
-
-/// Whether a server can listen on an IPv4 loopback address.
-///
-/// A process spawned concurrently by another thread briefly inherits the test socket, which must not block the
-/// address. On Linux, it does not unless it listens. On macOS any bound socket does, and binding would also miss a
-/// listener on the wildcard address, so this connects instead.
-pub fn is_free(addr: SocketAddr) -> bool {
-    if !cfg!(target_os = "linux") {
-        let connected = TcpStream::connect_timeout(&addr, Duration::from_secs(1));
-        return connected.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused);
-    }
-    let socket = TcpSocket::new_v4().expect("create socket");
-    socket.set_reuseaddr(true).and_then(|()| socket.bind(addr)).is_ok()
 }
 
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);

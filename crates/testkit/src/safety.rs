@@ -1,8 +1,8 @@
 //! Checks the servers of a failed test for a broken guarantee.
 //!
-//! A lost write can fail the same assertion as a lease that expired on a busy machine. The gate reruns a test after a
+//! A lost write can fail the same assertion as a lease that expired on a busy machine. The gate accepts a retry after a
 //! timing failure, but never after a lost write. When a test fails, the harness therefore checks its servers, and
-//! prints a line that prevents the rerun if it finds a violation; see `.ci/flaky.sh`.
+//! prints a line that fails the gate if it finds a violation; see `.ci/retries.sh`.
 //!
 //! These checks never fail a test themselves, so they err toward reporting. They also report a write that changed
 //! nothing, and one that no remaining server can confirm. They run while the thread unwinds, and must not panic.
@@ -46,7 +46,7 @@ impl ServerUnderTest {
     }
 }
 
-/// Prints the line that keeps the gate from rerunning this test.
+/// Prints the line that keeps the gate from accepting a retry of this test.
 pub(crate) fn report(violation: &str) {
     eprintln!("--- safety check failed: {violation}");
 }

@@ -23,7 +23,7 @@ pub fn bearer(token: &str) -> Credentials {
 
 /// Hashes a secret with `rs-registry hash`.
 pub fn hash_secret(secret: &str) -> String {
-    let mut command = Command::new(crate::process::server_binary());
+    let mut command = Command::new(&*crate::SERVER);
     let output = command.args(["hash", "--env", "SECRET"]).env("SECRET", secret).output().expect("run hash");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).expect("UTF-8").trim().to_owned()

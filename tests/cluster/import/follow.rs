@@ -130,7 +130,7 @@ fn wait_for_renewals(addr: SocketAddr) {
 }
 
 #[test]
-#[ignore = "slow: .ci/full"]
+#[ignore = "slow"]
 fn imported_leases_are_renewed_while_source_is_down_or_empty() {
     let target = Cluster::start(1);
     let addr = target.addrs()[0];

@@ -1,4 +1,4 @@
-//! A small node with a full quota survives every kind of request. The routes come from the server's route table.
+//! A small node with a full quota survives every kind of request.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rs_registry::http::route_table;
 use rs_registry_testkit::arbitrary::noise;
 use rs_registry_testkit::{
     Cluster, Document, MetricSamples, Request, Timers, env_value, free_addr, peak_resident_kib, status_kib,
@@ -18,6 +17,10 @@ use super::LEASE_SECS;
 use crate::dns;
 use crate::xds::XdsClient;
 
+/// A unit test of the server checks that this has every route.
+const ROUTES: &str = include_str!("../../../src/http/routing/expected_routes.txt");
+/// The paths in [`ROUTES`] that contain one of these are other spellings of a route.
+const ALIAS_MARKERS: [&str; 8] = ["%", ";", "//", "/v1/", "/v2/", "/hold-", "/lane-", "/with-lanes/"];
 const MEMORY_MIB: u32 = 128;
 /// `ulimit -d` also counts thread stacks. This limit gives the same default quota.
 const DATA_LIMIT_MIB: u32 = 256;
@@ -88,14 +91,35 @@ fn fill(addr: SocketAddr, shape: Shape) -> Document {
     document(shape, first)
 }
 
+/// The method and the path of each route. In a path, `A` stands for an application, and `i` for any other parameter.
+fn routes() -> Vec<(&'static str, &'static str)> {
+    let mut routes = Vec::new();
+    for line in ROUTES.lines() {
+        let Some((path, rest)) = line.split_once(" (") else { continue };
+        if ALIAS_MARKERS.iter().any(|marker| path.contains(marker)) {
+            continue;
+        }
+        let (allowed, _) = rest.split_once(')').expect("a list of methods");
+        let methods = allowed.split(", ").filter(|method| !["HEAD", "OPTIONS"].contains(method));
+        routes.extend(methods.map(|method| (method, path)));
+    }
+    assert!(routes.contains(&("PUT", "/eureka/apps/A/i")), "{routes:?}");
+    routes
+}
+
 /// One request for each method of each route. Reads are sent in every format, and writes name an unknown instance.
 fn requests(instance_id: &str) -> Vec<String> {
     let mut requests = Vec::new();
-    for (method, route) in route_table() {
+    for (method, route) in routes() {
         let is_read = method == "GET";
-        let id = if is_read { instance_id } else { "unknown" };
-        let path = route.replace("{app}", "RUNAWAY").replace("{name}", "runaway").replace("{id}", id);
-        assert!(!path.contains('{'), "add a value for the parameter of {route}");
+        let segments = route.split('/').map(|segment| match segment {
+            "A" => "RUNAWAY",
+            "i" if route.contains("vips/") => "runaway",
+            "i" if is_read => instance_id,
+            "i" => "unknown",
+            literal => literal,
+        });
+        let path = segments.collect::<Vec<_>>().join("/");
         for headers in &HEADER_VARIANTS[..if is_read { HEADER_VARIANTS.len() } else { 1 }] {
             requests.push(format!(
                 "{method} {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: 0\r\n{headers}\r\n"

@@ -90,7 +90,7 @@ fn node_with_wrong_ca_or_no_tls_cannot_join() {
     let mut cluster = cluster(&ca, dir.path());
     cluster.nodes[2].kill();
     cluster.leader();
-    crate::repair::register(&cluster.nodes[0], "ORDERS", "missed");
+    rs_registry_testkit::steps::register(&cluster.nodes[0], "ORDERS", "missed");
     let member = cluster.wait_converged().remove(0);
     let real = cluster.nodes[2].spec.clone();
     let foreign_ca = ca_file(&ca, dir.path(), "foreign-ca.pem");

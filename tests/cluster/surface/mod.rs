@@ -1,7 +1,7 @@
 //! Snapshot tests of the names that stored data depends on, and checks of responses against the OpenAPI document.
 //!
 //! Each `.txt` file in this directory lists one name per line and may only grow. To record new names, run
-//! `UPDATE_SURFACE=1 cargo test -p rs-registry-suites --test cluster surface::`. That never removes a line. Routes are recorded in
+//! `UPDATE_SURFACE=1 tests/cluster/run.sh surface::`. That never removes a line. Routes are recorded in
 //! `src/http/routing/expected_routes.txt`.
 
 mod data_files;

@@ -6,16 +6,14 @@ set -euo pipefail
 cd "$(dirname "$0")/../../.."
 . tests/harness/suite.sh
 
-[ -n "${NODE_BINARY:-}" ] || build_system_tests
-profile=${TEST_PROFILE:-quick}
-binary=${NODE_BINARY:-$PWD/target/${profile/#dev/debug}/rs-registry}
+build_server
 script=$PWD/tests/deploy/endurance/soak.py
 rm -rf target/endurance
 mkdir -p target/endurance
 cd target/endurance
 
 # A build must not replace the binary during the run.
-cp "$binary" rs-registry
+cp "$NODE_BINARY" rs-registry
 ./rs-registry init 127.0.0.1 127.0.0.2 127.0.0.3 --probe-networks 127.0.0.0/8 >init.log
 # However the run ends, the kernel stops the nodes with the PID namespace.
 PATH=$PATH:/usr/sbin exec unshare --net --pid --mount-proc --kill-child bash -ec '

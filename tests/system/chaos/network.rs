@@ -9,6 +9,7 @@ use std::process;
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use rs_registry_testkit::NodeSpec;
+use rs_registry_testkit::nextest_slot;
 
 use super::run;
 use super::topology::node_count;
@@ -20,7 +21,7 @@ const PEER_PORT: u16 = 9761;
 const CLIENT_HOST: u8 = 254;
 const INTERFACE: &str = "eth0";
 
-/// Gives each network a unique number, because tests run concurrently.
+/// Gives each network of this process its own number, because tests run concurrently.
 static NEXT_NETWORK_NUMBER: AtomicU8 = AtomicU8::new(0);
 
 /// A bridge with one namespace per node. Dropping it deletes the namespaces and disconnects their processes.
@@ -34,7 +35,9 @@ impl NamespaceNetwork {
     }
 
     fn try_build() -> Result<Self, String> {
-        let network = Self { number: NEXT_NETWORK_NUMBER.fetch_add(1, Ordering::Relaxed) };
+        // Under nextest, each test is a process. None has more than one network at a time.
+        let number = nextest_slot().unwrap_or_else(|| NEXT_NETWORK_NUMBER.fetch_add(1, Ordering::Relaxed));
+        let network = Self { number };
         let bridge = &network.bridge();
         ip(&["link", "add", bridge, "type", "bridge"])?;
         ip(&["addr", "add", &format!("{}/24", network.addr(CLIENT_HOST)), "dev", bridge])?;

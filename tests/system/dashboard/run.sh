@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs Chromium and the modules that control it, and runs tests/system/dashboard. Screenshots go to target/dashboard; those
-# of the manual are copied into docs/images/ with PICTURES=docs.
+# of the manual are copied into docs/images/ with PICTURES=docs. With --install, no test runs.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 . tests/harness/suite.sh
@@ -24,6 +24,8 @@ if ! cmp -s tests/system/dashboard/browser/package-lock.json "$there/node_module
     (cd "$there" && npm ci --ignore-scripts --no-audit --no-fund --loglevel=error)
     cp "$there/package-lock.json" "$there/node_modules/installed.json"
 fi
+
+[ "${1:-}" != --install ] || exit 0
 
 run_suite dashboard "$@"
 

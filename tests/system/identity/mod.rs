@@ -41,7 +41,7 @@ fn run_script(script: &str, node_count: u64) {
     let params = json!({
         "nodes": nodes.collect::<Value>(),
         "basePath": BASE_PATH,
-        "binary": env!("CARGO_BIN_EXE_rs-registry"),
+        "binary": *rs_registry_testkit::SERVER,
         "manual": concat!(
             include_str!("../../../docs/operate/jwt.md"),
             include_str!("../../../docs/operate/single-sign-on.md"),

@@ -60,7 +60,7 @@ fn envoy_connects_over_tls_with_a_token() {
 fn grpc_clients_connect_over_tls_with_a_generated_token() {
     let dir = tempfile::tempdir().expect("failed to create a temp directory");
     let token = dir.path().join("xds.token");
-    let mut hash = Command::new(env!("CARGO_BIN_EXE_rs-registry"));
+    let mut hash = Command::new(&*rs_registry_testkit::SERVER);
     let output = hash.args(["hash", "--grpc-token", "billing", "--write"]).arg(&token).output();
     let output = output.expect("failed to run rs-registry hash");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

@@ -4,7 +4,7 @@
 # the spring-retry dependency, which is enough to turn on retries, and the -actuator variant has a health endpoint.
 set -euo pipefail
 
-for variant in boot-3 boot-4 boot-4.2 boot-3-retry boot-4-retry boot-4-actuator; do
+for variant in ${SPRING_VARIANTS:-boot-3 boot-4 boot-4.2 boot-3-retry boot-4-retry boot-4-actuator}; do
     line=${variant%-[a-z]*}
     profiles=()
     [ "$variant" = "$line" ] || profiles=("-P${variant##*-}")

@@ -6,21 +6,20 @@ use std::fs;
 use rs_registry::storage::{SnapshotDir, StateStore};
 use rs_registry_core::cluster::StorageFormatRange;
 use rs_registry_core::registry::{AppName, InstanceId, InstanceKey, Origin, Registry, Status};
+use rs_registry_testkit::steps::{SHORT_LOG, make_leader, wait_healthy, wait_unhealthy, write_past_purge};
 use rs_registry_testkit::{Cluster, Document, Node, Request, applications, until};
-
-use super::repair::{SHORT_LOG, make_leader, wait_healthy, wait_unhealthy, write_past_purge};
 
 /// At least the number of log entries between two hash comparisons.
 const WRITES: usize = 256;
 
 #[test]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow"]
 fn diverged_node_stops_and_is_rebuilt_from_log() {
     assert_diverged_node_is_rebuilt(&[]);
 }
 
 #[test]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow"]
 fn diverged_node_stops_and_is_rebuilt_from_peer_snapshot() {
     assert_diverged_node_is_rebuilt(&["--snapshot-entries", "200", "--snapshot-keep-entries", "20"]);
 }
@@ -98,7 +97,7 @@ fn wait_for_dispute_with_both(cluster: &Cluster) {
 }
 
 #[test]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow"]
 fn copied_corrupt_state_does_not_outvote_healthy_node() {
     let mut cluster = disputed_cluster();
     cluster.nodes[ABSENT].restart();
@@ -127,7 +126,7 @@ fn copied_corrupt_state_does_not_outvote_healthy_node() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow"]
 fn snapshot_does_not_overwrite_disputed_state_after_restart() {
     let mut cluster = disputed_cluster();
     wait_for_dispute_with_both(&cluster);

@@ -6,6 +6,7 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use rs_registry_core::cluster::StorageFormatRange;
+use rs_registry_testkit::steps::make_leader;
 use rs_registry_testkit::{
     Cluster, Document, Node, NodeBinary, NodeSpec, Request, TestDir, applications, copy_dir, free_addr, until,
 };
@@ -110,7 +111,7 @@ fn one_pinned_member_keeps_the_format_even_while_it_is_stopped() {
         specs.iter_mut().for_each(|spec| spec.binary = NodeBinary::Next);
         specs[2].extra_flags = vec![format!("--max-format={current}")];
     });
-    crate::repair::make_leader(&mut cluster, 0);
+    make_leader(&mut cluster, 0);
     for is_stopped in [false, true] {
         if is_stopped {
             cluster.nodes[2].kill();
