@@ -50,8 +50,9 @@ const COMMANDS: [(&str, u32); 31] = [
     ("RequireMinimum", 10),
 ];
 
-/// The commands that only format 6 writes.
-const FORMAT_6_COMMANDS: [&str; 3] = ["ForgetLostInstance", "UpdateLegacyAlert", "AcknowledgeLegacyAlert"];
+/// The commands that later releases only replay, and the last format whose recording contains each.
+const RETIRED_COMMANDS: [(&str, u32); 4] =
+    [("ForgetLostInstance", 6), ("UpdateLegacyAlert", 6), ("AcknowledgeLegacyAlert", 6), ("RecordOutage", 9)];
 
 struct Recording {
     format: u32,
@@ -154,7 +155,8 @@ async fn every_recorded_snapshot_and_log_tail_replays_to_the_recorded_hashes() {
 #[tokio::test]
 async fn every_recording_contains_all_commands_of_its_format() {
     for format in 1..=NEWEST_RECORDED_FORMAT {
-        let is_current = |name: &String| format <= 6 || !FORMAT_6_COMMANDS.contains(&name.as_str());
+        let is_current =
+            |name: &String| !RETIRED_COMMANDS.iter().any(|(retired, last)| retired == name && *last < format);
         let expected =
             COMMANDS.iter().filter(|(_, since)| *since <= format).map(|(name, _)| (*name).to_owned());
         let mut recorded: BTreeSet<String> =
