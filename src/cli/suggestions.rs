@@ -269,6 +269,12 @@ mod tests {
     }
 
     #[test]
+    fn url_is_not_suggested_as_a_config_file() {
+        let message = message("rs-registry health http://a:1");
+        assert!(!message.contains("configuration file"), "{message}");
+    }
+
+    #[test]
     fn suggestions_exist_and_do_not_shadow_real_commands() {
         let cli = command();
         for (parent_name, suggestions) in COMMAND_SUGGESTIONS {

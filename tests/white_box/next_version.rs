@@ -34,12 +34,16 @@ fn register(node: &Node, id: &str) {
     Document::new("DEMO", id).register().expect_eventually(node.spec.http, 204);
 }
 
+/// The next version has a newer format than the oldest that it writes, which this one may not have.
 #[test]
 fn a_new_cluster_takes_its_first_write_in_the_newest_format() {
+    let newest = StorageFormatRange::SUPPORTED.with_next_format().newest();
     for size in [1, 3] {
-        let cluster = Cluster::start(size);
+        let cluster = Cluster::start_prepared(size, |specs| {
+            specs.iter_mut().for_each(|spec| spec.binary = NodeBinary::Next);
+        });
         register(&cluster.nodes[0], "first");
-        assert_eq!(format(&cluster.nodes[0]), u64::from(StorageFormatRange::SUPPORTED.newest().number()));
+        assert_eq!(format(&cluster.nodes[0]), u64::from(newest.number()));
     }
 }
 
